@@ -1,5 +1,6 @@
-//! The results of calls, as `ts/outcome.ts` unpacks them: `{ value }`, `{ failure }`, or `{}` after a
-//! cancellation. Native promises never reject, because a napi rejection cannot carry our error codes.
+//! The results of calls, as `ts/outcome.ts` unpacks them: `{ value }`, `{ failure }`, or `{}` after
+//! a cancellation. Native promises never reject, because a napi rejection cannot carry our error
+//! codes.
 
 use napi::bindgen_prelude::{Object, ToNapiValue};
 use napi::{Env, JsValue, Result, sys};

@@ -66,7 +66,8 @@ pub struct NativeChunks {
 
 #[napi]
 impl NativeChunks {
-    /// Calls `add` on `into` with the values of each row of the next chunk; returns whether there are more.
+    /// Calls `add` on `into` with the values of each row of the next chunk; returns whether there
+    /// are more.
     #[napi]
     pub fn take(&self, env: &Env, add: Unknown<'_>, into: Unknown<'_>) -> Result<bool> {
         let mut rest = self.rest.take();

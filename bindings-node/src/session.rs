@@ -83,7 +83,8 @@ impl NativeSession {
         })
     }
 
-    /// Resolves to a stream that computes rows on demand, or to null if the query needs session state.
+    /// Resolves to a stream that computes rows on demand, or to null if the query needs session
+    /// state.
     #[napi]
     pub fn query_stream(&self, sql: Sql, cancel: Cancel<'_>) -> Call<Option<NativeStream>> {
         let session = self.session.clone();

@@ -2,7 +2,8 @@
 
 use napi_derive::napi;
 
-/// Runs the tool with these arguments on this thread, and returns its exit status. The process is the tool's from now on.
+/// Runs the tool with these arguments on this thread, and returns its exit status. The process is
+/// the tool's from now on.
 #[napi]
 pub fn run_tool(args: Vec<String>) -> i32 {
     // Restore the default handlers: Node.js's would exit while the tool is closing its node. On

@@ -1,4 +1,5 @@
-//! Rows as columns of Apache Arrow, which polars, pandas, DuckDB and others read without a Python object for each value
+//! Rows as columns of Apache Arrow, which polars, pandas, DuckDB and others read without a Python
+//! object for each value
 //! (<https://arrow.apache.org/docs/format/CDataInterface/PyCapsuleInterface.html>).
 
 use std::sync::Arc;

@@ -4,8 +4,8 @@
 //! frames on that stack would abort the process, or free Python objects without the GIL. A thread
 //! requests the GIL after waiting, and periodically in any Python code. Therefore:
 //!
-//! - Anything that may run Python code is a `CallGuard`, and exit waits for all of them. Later calls
-//!   are refused, and creating that error (`errors.rs`) runs no Python code.
+//! - Anything that may run Python code is a `CallGuard`, and exit waits for all of them. Later
+//!   calls are refused, and creating that error (`errors.rs`) runs no Python code.
 //! - A thread that exit could not wait for parks forever instead of returning.
 //! - Conversions may happen at any time, so they disable the garbage collector (`gc.rs`),
 //!   which would run Python finalizers.
@@ -66,8 +66,8 @@ impl Calls {
         }
     }
 
-    /// Refuses new calls, waits for those in progress until `deadline`, and then lets no thread come
-    /// back. To be called without the GIL.
+    /// Refuses new calls, waits for those in progress until `deadline`, and then lets no thread
+    /// come back. To be called without the GIL.
     pub(crate) fn end(&self, deadline: Instant) {
         let mut state = lock(&self.state);
         state.exiting = Some(thread::current().id());

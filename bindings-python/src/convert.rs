@@ -59,8 +59,8 @@ fn text(s: &Bound<'_, PyString>, location: impl fmt::Display) -> PyResult<String
         Ok(s) => Ok(s.to_owned()),
         Err(cause) => {
             let e = PyValueError::new_err(format!(
-                "{location}: the text contains a lone surrogate ({cause}), which UTF-8 cannot hold; \
-                 clean it, for example with text.encode('utf-8', 'replace').decode()"
+                "{location}: the text contains a lone surrogate ({cause}), which UTF-8 cannot \
+                 hold; clean it, for example with text.encode('utf-8', 'replace').decode()"
             ));
             e.set_cause(s.py(), Some(cause));
             Err(e)

@@ -65,7 +65,8 @@ impl NativeMigrator {
     }
 }
 
-/// A version with its transaction; or, at the end, a list of the fields of a `quorumlite.MigrationReport`.
+/// A version with its transaction; or, at the end, a list of the fields of a
+/// `quorumlite.MigrationReport`.
 fn step_to_py(py: Python<'_>, step: MigrationStep) -> PyResult<Py<PyAny>> {
     Ok(match step {
         MigrationStep::Call { version, transaction } => {

@@ -59,7 +59,8 @@ pub(crate) fn refuse_sub_interpreter() -> PyResult<()> {
 
 static FIRST: OnceLock<Process> = OnceLock::new();
 
-/// How many forks lie between the import and this process. Each call asks several times, which is too often for a system call.
+/// How many forks lie between the import and this process. Each call asks several times, which is
+/// too often for a system call.
 static FORKS: AtomicU64 = AtomicU64::new(0);
 
 /// To be called when the module is imported.
@@ -125,7 +126,8 @@ impl Process {
         self.runtime.get().ok_or(Failure::Panic)
     }
 
-    /// Starts the delivery thread. CallGuard it before setting a target, so that the caller sees any failure.
+    /// Starts the delivery thread. CallGuard it before setting a target, so that the caller sees
+    /// any failure.
     pub(crate) fn start_delivery(&'static self) -> Result<(), Failure> {
         self.delivery.start(move |batch| match CallGuard::begin(self) {
             Ok(_call) => self.calls.with_gil(|py| deliver(py, batch)),

@@ -154,7 +154,8 @@ impl Rows {
         self.columns.tuple(py)
     }
 
-    /// The type of each column as written in CREATE TABLE; None for an expression, and where it is not known.
+    /// The type of each column as written in CREATE TABLE; None for an expression, and where it is
+    /// not known.
     #[getter]
     fn declared_types<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
         let types: Vec<_> = self.rows.declared_types().collect();
@@ -242,7 +243,8 @@ impl Rows {
         reduced(py, "_rows", (self.columns(py)?, rows))
     }
 
-    /// The rows as columns, for polars.DataFrame(rows), DuckDB, pandas.DataFrame.from_arrow(rows) and others.
+    /// The rows as columns, for polars.DataFrame(rows), DuckDB, pandas.DataFrame.from_arrow(rows)
+    /// and others.
     #[pyo3(signature = (requested_schema=None))]
     fn __arrow_c_stream__<'py>(
         &self,

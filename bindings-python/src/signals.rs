@@ -61,8 +61,8 @@ fn check(py: Python<'_>, key: u64) -> PyResult<()> {
     py.check_signals()
 }
 
-/// Whether the caller is such a handler, on top of a read of the node `key`. Closing that node waits for its
-/// reads, but this one continues only when the handler has returned.
+/// Whether the caller is such a handler, on top of a read of the node `key`. Closing that node
+/// waits for its reads, but this one continues only when the handler has returned.
 pub(crate) fn handled_in_read_of(key: u64) -> bool {
     READING.with_borrow(|nodes| nodes.contains(&key))
 }

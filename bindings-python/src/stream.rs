@@ -64,7 +64,8 @@ impl NativeEvents {
         })
     }
 
-    /// Whether it is known what comes next, and the fields of a `quorumlite.Event`, or None at the end.
+    /// Whether it is known what comes next, and the fields of a `quorumlite.Event`, or None at the
+    /// end.
     fn take<'py>(&self, py: Python<'py>) -> PyResult<(bool, Option<Bound<'py, PyDict>>)> {
         match self.0.get().map_err(|f| f.into_py(py))?.try_next() {
             Poll::Pending => Ok((false, None)),

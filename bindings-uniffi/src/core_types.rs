@@ -1,5 +1,5 @@
-//! The core's own types that cross the interface unchanged. These declarations define no types: they
-//! tell UniFFI the fields, and stop compiling if the core's differ.
+//! The core's own types that cross the interface unchanged. These declarations define no types:
+//! they tell UniFFI the fields, and stop compiling if the core's differ.
 
 use quorumlite::{ChangeOp, ColumnInfo, StatementInfo};
 

@@ -35,7 +35,8 @@ impl NativeSession {
         self.registration.key(Target::Session(self.session.clone()))
     }
 
-    /// Runs a brief local read on this thread. On `None`, call `execute`, which also reports errors.
+    /// Runs a brief local read on this thread. On `None`, call `execute`, which also reports
+    /// errors.
     pub fn try_query(&self, statement: Statement) -> Option<Arc<NativeTransactionResult>> {
         inline(|| self.session.try_query_inline(&statement.into()))
             .map(NativeTransactionResult::new)

@@ -1,8 +1,9 @@
 //! Puts the VFS under the system's SQLite, for Swift libraries such as GRDB.
 //!
 //! Apple's SQLite cannot load extensions, and its `sqlite3_auto_extension` only returns
-//! `SQLITE_MISUSE`. So this does the work of both: it builds the table of functions that an extension
-//! expects, and calls the extension for each connection. Linux takes the same path, which tests it.
+//! `SQLITE_MISUSE`. So this does the work of both: it builds the table of functions that an
+//! extension expects, and calls the extension for each connection. Linux takes the same path, which
+//! tests it.
 
 #![allow(unsafe_code)]
 
@@ -29,7 +30,8 @@ const LIBRARY: &str =
 const SQLITE_OK: c_int = 0;
 const SQLITE_OK_LOAD_PERMANENTLY: c_int = 256;
 
-/// More than any version of SQLite has, so that the VFS finds a null for a function that is not listed.
+/// More than any version of SQLite has, so that the VFS finds a null for a function that is not
+/// listed.
 const TABLE_SIZE: usize = 512;
 
 /// What the VFS wants to be called for each new connection.
@@ -100,7 +102,8 @@ fn unusable(message: String) -> Error {
 
 #[uniffi::export]
 impl NativeNode {
-    /// Adds the VFS to the system's SQLite, for the rest of the process, and describes the database.
+    /// Adds the VFS to the system's SQLite, for the rest of the process, and describes the
+    /// database.
     pub fn system_file(&self, consistency: Option<Consistency>) -> Result<DatabaseFile> {
         let file = driver::file(&self.node, consistency.map(Into::into), None)?;
         SystemSqlite::get()?;
@@ -108,8 +111,8 @@ impl NativeNode {
     }
 }
 
-/// Runs the PRAGMA of `file` and adds our SQL functions. `connection` must be the address of an open
-/// connection of the system's SQLite, which no other thread is using.
+/// Runs the PRAGMA of `file` and adds our SQL functions. `connection` must be the address of an
+/// open connection of the system's SQLite, which no other thread is using.
 ///
 /// # Errors
 /// `Config` if the connection is not one to the file of an open node.

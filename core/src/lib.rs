@@ -45,8 +45,8 @@
 //!
 //! # Other SQLite libraries
 //!
-//! A program that uses sqlx, Diesel, SeaORM or rusqlite keeps its queries, and calls [`replicate()`] first.
-//! `docs/embedding.md` describes the node's threads, signals and files.
+//! A program that uses sqlx, Diesel, SeaORM or rusqlite keeps its queries, and calls
+//! [`replicate()`] first. `docs/embedding.md` describes the node's threads, signals and files.
 
 #![warn(clippy::missing_errors_doc)]
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]

@@ -36,8 +36,8 @@ pub struct WriteOptions {
     /// says so. For a queued write, it limits only the wait for space in the queue.
     pub timeout: Option<Duration>,
     /// An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied write with
-    /// the same key within a day, on any node, returns the first result and applies nothing. A failed
-    /// write does not use up its key.
+    /// the same key within a day, on any node, returns the first result and applies nothing. A
+    /// failed write does not use up its key.
     ///
     /// Keys are kept for 24 hours of log time. Beyond a million keys the oldest expire sooner, but
     /// never within 10 minutes.

@@ -252,7 +252,8 @@ impl Mixed {
         match self.try_open(i, build) {
             Ok(process) => self.members[i] = Some(process),
             Err(e) => panic!(
-                "the two builds do not work together: n{} cannot take part as the {build:?} one. {e}",
+                "the two builds do not work together: n{} cannot take part as the {build:?} one. \
+                 {e}",
                 i + 1
             ),
         }

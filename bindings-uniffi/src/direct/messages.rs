@@ -72,7 +72,8 @@ pub enum DirectReply {
         rows_affected: u64,
         last_insert_rowid: i64,
     },
-    /// The result of a write in an optimistic transaction, which records the counters that are read.
+    /// The result of a write in an optimistic transaction, which records the counters that are
+    /// read.
     Provisional {
         result: Arc<NativeTransactionResult>,
     },

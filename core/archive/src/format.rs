@@ -6,10 +6,11 @@
 //! frames   flags (1), length of the body (4, little-endian), body, tag (16)
 //! ```
 //!
-//! A body is at most 1 MiB, compressed where that is shorter. Its tag covers the header, the frame's number and its
-//! flags, one of which marks the last frame: so an object is refused that was cut, reordered, put together from others or
-//! given another name. With a key that is AES-256-GCM, under a key of this object alone (HKDF-SHA256 with the salt);
-//! without one it is the beginning of a SHA-256.
+//! A body is at most 1 MiB, compressed where that is shorter. Its tag covers the header, the
+//! frame's number and its flags, one of which marks the last frame: so an object is refused that
+//! was cut, reordered, put together from others or given another name. With a key that is
+//! AES-256-GCM, under a key of this object alone (HKDF-SHA256 with the salt); without one it is the
+//! beginning of a SHA-256.
 
 use hkdf::Hkdf;
 use quorumlite_base::error::{Error, ErrorCode, Result};
@@ -62,9 +63,9 @@ impl Header<'_> {
     pub(crate) fn frames(&self, secret: Option<&str>, key: &str) -> Result<Frames> {
         if self.0[8] < VERSION {
             let message = format!(
-                "{key} was written by Quorumlite 0.2, whose archives this version cannot read. Restore it \
-                 with 0.2, write a plain backup there (`quorumlite backup`), and load that file or \
-                 pass it as import_file"
+                "{key} was written by Quorumlite 0.2, whose archives this version cannot read. \
+                 Restore it with 0.2, write a plain backup there (`quorumlite backup`), and load \
+                 that file or pass it as import_file"
             );
             return Err(Error::new(ErrorCode::FormatTooOld, message));
         }

@@ -17,7 +17,8 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 /// Where and how a cluster backs itself up: see `Config::backups` and `docs/backups.md`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Backups {
-    /// `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`, or the path of a folder.
+    /// `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`, or the path of a
+    /// folder.
     pub url: String,
     /// Store options, such as `endpoint`, `region`, `access_key_id` and `secret_access_key`. They
     /// override the environment (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
@@ -81,7 +82,8 @@ impl Backups {
         let continuous = Some(self.continuous).filter(|time| !time.is_zero());
         if !continuous.iter().chain([&self.interval]).all(|t| (SHORTEST..=LONGEST).contains(t)) {
             return Err(Error::invalid(
-                "the backup options interval and continuous must be 0.01 seconds to one day; continuous=0 disables log uploads",
+                "the backup options interval and continuous must be 0.01 seconds to one day; \
+                 continuous=0 disables log uploads",
             ));
         }
         if self.keep == 0 {
@@ -178,7 +180,8 @@ fn check_location(url: &str, key: Option<&str>) -> Result<()> {
     }
     if key.is_some_and(|key| key.len() < MIN_KEY_BYTES) {
         return Err(Error::invalid(format!(
-            "the backup key must be a random string of at least {MIN_KEY_BYTES} bytes, such as `openssl rand -hex 32` prints"
+            "the backup key must be a random string of at least {MIN_KEY_BYTES} bytes, such as \
+             `openssl rand -hex 32` prints"
         )));
     }
     Ok(())

@@ -1,9 +1,9 @@
 //! Chooses the timeline that a restore reads.
 //!
 //! The timeline that was restored last wins, unless an earlier one wrote later than everything in
-//! it. If the restore left out writes, it may have been a drill, so it wins only once it has a write
-//! of its own. A copy continues its parent only if the parent has been inactive since the fork, as
-//! it is when a directory was moved.
+//! it. If the restore left out writes, it may have been a drill, so it wins only once it has a
+//! write of its own. A copy continues its parent only if the parent has been inactive since the
+//! fork, as it is when a directory was moved.
 
 use std::collections::BTreeSet;
 

@@ -129,7 +129,8 @@ impl Forest {
         self.tops.push(page);
     }
 
-    /// Forgets `top` and all below it. Given a `root` to note, it leaves the unchanged subtrees loose.
+    /// Forgets `top` and all below it. Given a `root` to note, it leaves the unchanged subtrees
+    /// loose.
     fn remove(&mut self, top: u32, root: Option<u32>) {
         let mut pending = vec![top];
         while let Some(page) = pending.pop() {

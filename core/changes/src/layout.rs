@@ -131,7 +131,8 @@ fn describe(table: &str, sql: &str) -> rusqlite::Result<Layout> {
     conn.collation_needed(|conn, name| conn.create_collation(name, |a, b| a.cmp(b)))?;
     // The row has a single field, so reading it gives the defaults of all other columns.
     conn.execute_batch(&format!(
-        "CREATE TABLE t(k INTEGER PRIMARY KEY) {}; INSERT INTO t VALUES (0); PRAGMA writable_schema = ON",
+        "CREATE TABLE t(k INTEGER PRIMARY KEY) {}; INSERT INTO t VALUES (0); PRAGMA \
+         writable_schema = ON",
         if has_rowid { "" } else { "WITHOUT ROWID" }
     ))?;
     conn.execute("UPDATE sqlite_schema SET name = ?1, tbl_name = ?1, sql = ?2", [table, sql])?;

@@ -6,9 +6,9 @@
 //!
 //! # Order
 //!
-//! The changes of a commit come in four groups: schema events that remove objects or prepare tables,
-//! rows, the remaining schema events, and resets. Run one by one on a copy whose triggers are
-//! disabled, they never violate a unique index, and leave the copy equal to the source.
+//! The changes of a commit come in four groups: schema events that remove objects or prepare
+//! tables, rows, the remaining schema events, and resets. Run one by one on a copy whose triggers
+//! are disabled, they never violate a unique index, and leave the copy equal to the source.
 //!
 //! They also satisfy immediate foreign keys, with any action. Where rows wait for each other in a
 //! cycle, as when two swap a unique value, an update is split into a delete and an insert. The copy

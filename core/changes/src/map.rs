@@ -51,7 +51,8 @@ impl TableMap {
         Ok(map)
     }
 
-    /// Whether a feed may list `name`, in any case: an ordinary or virtual table of the application.
+    /// Whether a feed may list `name`, in any case: an ordinary or virtual table of the
+    /// application.
     pub fn has_table(&self, name: &str) -> bool {
         let found = self.schema.find(Kind::Table, &name.to_ascii_lowercase());
         found.is_some_and(|table| self.schema.objects[table].is_public)

@@ -93,8 +93,8 @@ impl Migration {
         self.after_rows.extend(late_drops);
     }
 
-    /// Drops those of `tables` that are not `kept`, children first. Returns the events that must wait
-    /// until the rows of remaining children have changed.
+    /// Drops those of `tables` that are not `kept`, children first. Returns the events that must
+    /// wait until the rows of remaining children have changed.
     fn drop_tables(
         &mut self,
         old: &Schema,

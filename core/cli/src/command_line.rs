@@ -23,9 +23,9 @@ pub struct Cli {
     pub command: Command,
 }
 
-const EXIT_STATUS: &str = "\
-Exit status: 0 done; 1 a statement failed; 2 an argument, an option or the directory is wrong; 3 unavailable, try again \
-later; 4 data is damaged; 130 interrupted; 141 the output pipe was closed.";
+const EXIT_STATUS: &str = "Exit status: 0 done; 1 a statement failed; 2 an argument, an option or \
+                           the directory is wrong; 3 unavailable, try again later; 4 data is \
+                           damaged; 130 interrupted; 141 the output pipe was closed.";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

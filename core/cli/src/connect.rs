@@ -46,7 +46,8 @@ impl NodeConnection {
             failure => return Err(failure),
         };
         if options.are_for_opening() {
-            let reason = "to attach to the running node, pass no node options except --timeout and --consistency";
+            let reason = "to attach to the running node, pass no node options except --timeout \
+                          and --consistency";
             return Err(in_use.context(reason).into());
         }
         // The command lacks the application's options, so it must never take over.

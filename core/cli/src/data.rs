@@ -222,8 +222,9 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
         let file = file.display();
         let dir = dir.display();
         let message = format!(
-            "{file} is a database: loading it replaces all data in {dir} and its cluster. Pass --replace if that \
-             is intended; `sqlite3 {file} .dump | quorumlite load {dir} -` adds to the existing data"
+            "{file} is a database: loading it replaces all data in {dir} and its cluster. Pass \
+             --replace if that is intended; `sqlite3 {file} .dump | quorumlite load {dir} -` adds \
+             to the existing data"
         );
         return Err(Failure::usage(message));
     }
@@ -254,8 +255,8 @@ async fn open_for_load(node: &Node, args: &LoadArgs, json: bool) -> Result<Node,
         node.create_database(name, None).await?;
     }
     let warning = format!(
-        "there is no database {name:?}, so the load creates it. If an application had it open before it \
-         was dropped, restart that, for example with `quorumlite move`"
+        "there is no database {name:?}, so the load creates it. If an application had it open \
+         before it was dropped, restart that, for example with `quorumlite move`"
     );
     print_warning(&warning, json);
     Ok(node.on_database(name))

@@ -40,7 +40,8 @@ pub async fn require_main(node: &Node) -> quorumlite::Result<()> {
         names.splice(MAX_NAMES.., ["...".to_owned()]);
     }
     let message = format!(
-        "this node has no database called main: choose one of {} with --database, or with .use in the shell",
+        "this node has no database called main: choose one of {} with --database, or with .use in \
+         the shell",
         names.join(", ")
     );
     Err(quorumlite::Error::new(ErrorCode::ConfigDatabaseUnknown, message))

@@ -170,8 +170,8 @@ fn extract<T>(
     let sources = [places.private_path(name, "db"), places.paths(name).database];
     let Some(source) = sources.into_iter().find(|path| path.exists()) else {
         return Err(Failure::usage(format!(
-            "there was no database {name:?} at that time. If the first --database of `run` is a file, its name \
-             is main. Other files are named by their paths, relative to its folder"
+            "there was no database {name:?} at that time. If the first --database of `run` is a \
+             file, its name is main. Other files are named by their paths, relative to its folder"
         )));
     };
     // A WAL remains only if the checkpoint at closing failed, and then has the last commits.

@@ -45,8 +45,8 @@ pub fn refuse_wrong_path(dir: &Path) -> Result<(), Failure> {
         _ if paths::is_data_directory(dir) => return Ok(()),
         Some(meant) => format!("{given} is not a data directory: use {}", meant.display()),
         None if dir.is_file() => format!(
-            "{given} is a file, and a node needs a directory: `quorumlite load DIR {given}` creates \
-             one from an SQLite file"
+            "{given} is a file, and a node needs a directory: `quorumlite load DIR {given}` \
+             creates one from an SQLite file"
         ),
         None => return Ok(()),
     };

@@ -125,8 +125,9 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     Ok(report)
 }
 
-/// The problems of the files in `catalog`. Each must have a state that it or the log knows, unless the
-/// next start builds it from the log alone, as it does with all databases that are not in `catalog` yet.
+/// The problems of the files in `catalog`. Each must have a state that it or the log knows, unless
+/// the next start builds it from the log alone, as it does with all databases that are not in
+/// `catalog` yet.
 fn check_files(dir: &Path, catalog: &Catalog, applied: &Applied, log: &LogSummary) -> Vec<Error> {
     let places = match Places::load(dir) {
         Ok(places) => places,

@@ -201,7 +201,8 @@ async fn answer_replica(
             let request = body.clone();
             let answer = match method {
                 Method::FetchDatabase => {
-                    // A replica with the cluster's secret has no token, but may be as slow as one that has.
+                    // A replica with the cluster's secret has no token, but may be as slow as one
+                    // that has.
                     let name = BuildHasherDefault::<DefaultHasher>::new().hash_one(&peer.node_id);
                     let device = peer.device.as_ref().map_or(name, |device| device.id);
                     Box::pin(services.databases.files.repairer.serve_pages(body, Some(device)))

@@ -25,7 +25,8 @@ use quorumlite_consensus::{Addresses, DirectoryId};
 /// Peers retry constantly, so a refusal that has not recurred for this long is obsolete.
 const REFUSAL_TTL: Duration = Duration::from_secs(15);
 
-/// The file with the certificate authorities that a device trusts, once they differ from its token's.
+/// The file with the certificate authorities that a device trusts, once they differ from its
+/// token's.
 const AUTHORITIES: &str = "quorumlite.authorities";
 
 /// This node's identity; it changes once, when a joining node learns its cluster.
@@ -90,8 +91,8 @@ impl Identity {
         self.token().map(|token| &token.databases[..])
     }
 
-    /// The database of a handle whose options name none: `main`, unless this device has only others. It is
-    /// then the first that its token names.
+    /// The database of a handle whose options name none: `main`, unless this device has only
+    /// others. It is then the first that its token names.
     pub fn default_database(&self) -> &str {
         let names = self.token_databases().filter(|all| all.iter().all(|name| name != MAIN));
         names.into_iter().flatten().find(|name| !name.contains('*')).map_or(MAIN, |name| name)

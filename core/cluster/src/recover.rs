@@ -167,7 +167,8 @@ fn can_replay_onto(
         return state.index > purged;
     }
     let is_known = |checksum| checksum == state.checksum || log.checksums.contains(&checksum);
-    // A file that the operator has moved away does not keep the other databases from being recovered.
+    // A file that the operator has moved away does not keep the other databases from being
+    // recovered.
     !places.paths(name).database.exists() || check_file(places, name, is_known).is_ok()
 }
 

@@ -47,11 +47,12 @@ impl Consensus {
         self.clock.stamp_us(recorded).max(recorded)
     }
 
-    /// Appends `entry` if this node still leads in `term`, and waits until it has applied it. The entry
-    /// makes a database grow by `growth` bytes. Without growth, it is accepted on a full disk too.
+    /// Appends `entry` if this node still leads in `term`, and waits until it has applied it. The
+    /// entry makes a database grow by `growth` bytes. Without growth, it is accepted on a full disk
+    /// too.
     ///
-    /// It calls `when_logged` if the entry is in this node's log and not yet applied. Returns the result if it
-    /// is a command, unless applying was paused meanwhile.
+    /// It calls `when_logged` if the entry is in this node's log and not yet applied. Returns the
+    /// result if it is a command, unless applying was paused meanwhile.
     ///
     /// # Errors
     /// `SQLITE_FULL`, `LEADER_CHANGED`, or one whose effect is unknown.
@@ -73,7 +74,8 @@ impl Consensus {
             poll_fn(|cx| self.tasks.help(|| sent.as_mut().poll(cx))).await.map_err(|_| lost())?;
             let mut early = None;
             if let Some(when_logged) = when_logged {
-                // Raft handles its messages in order, so it has refused or logged the entry after this.
+                // Raft handles its messages in order, so it has refused or logged the entry after
+                // this.
                 self.raft.with_raft_state(|_| ()).await.map_err(|_| lost())?;
                 early = (&mut result).now_or_never();
                 early.is_none().then(when_logged);

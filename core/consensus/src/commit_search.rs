@@ -11,8 +11,8 @@ use crate::{Consensus, codec};
 const BATCH_BYTES: usize = 1 << 20;
 
 impl Consensus {
-    /// The log index of the applied commit with the version or ID `id`, which cannot be in the log up to
-    /// the index `after`. Blocks.
+    /// The log index of the applied commit with the version or ID `id`, which cannot be in the log
+    /// up to the index `after`. Blocks.
     ///
     /// # Errors
     /// `EXPIRED_IDENTITY` if it may be among the entries that the log no longer has; disk errors.
@@ -32,13 +32,14 @@ impl Consensus {
         Ok(self.store().applied() > after && self.find_commits(after, changes)?.is_some())
     }
 
-    /// Whether the applied entry at `index` is from `term`, whose leader has appended an entry with the
-    /// same commits. `None` if the log no longer shows it.
+    /// Whether the applied entry at `index` is from `term`, whose leader has appended an entry with
+    /// the same commits. `None` if the log no longer shows it.
     pub fn is_from_term(&self, index: u64, term: u64) -> Option<bool> {
         if let Some(found) = self.log.term_at(index) {
             return Some(found == term);
         }
-        // If the log has reached the end of the purged entries in `term`, it has no later leader's copy.
+        // If the log has reached the end of the purged entries in `term`, it has no later leader's
+        // copy.
         let purged = self.log.state().purged?;
         (index <= purged.index && purged.term == term).then_some(true)
     }

@@ -2,8 +2,8 @@
 //! member addresses and stops Raft after a storage failure.
 //!
 //! The log is purged by size, because entry sizes vary too much for openraft's count-based
-//! policies. A purge never passes the index up to which all databases are synced, or a snapshot that
-//! is being sent or has just arrived. A lagging member or backup store delays it until the log
+//! policies. A purge never passes the index up to which all databases are synced, or a snapshot
+//! that is being sent or has just arrived. A lagging member or backup store delays it until the log
 //! reaches eight times its limit.
 
 use std::io;

@@ -90,8 +90,8 @@ impl Consensus {
         Ok(Vote { leader_id: LeaderId { term, voted_for: NodeId::from("") }, committed: true })
     }
 
-    /// Describes the applied state, unless that is damaged or has other databases than the `patterns` of the
-    /// token. The log may be longer, and its entries are then requested again.
+    /// Describes the applied state, unless that is damaged or has other databases than the
+    /// `patterns` of the token. The log may be longer, and its entries are then requested again.
     pub fn follow_request(&self, patterns: Option<&[String]>) -> FollowRequest {
         let is_sound = self.database.health().check_sound().is_ok()
             && self.database.view_patterns().as_deref() == patterns;
@@ -151,8 +151,9 @@ impl Consensus {
         Ok(true)
     }
 
-    /// Whether `entry` completes a large commit whose first chunks a snapshot has skipped. Applying it
-    /// would leave the database unreadable until a repair, and the replica may go offline before that.
+    /// Whether `entry` completes a large commit whose first chunks a snapshot has skipped. Applying
+    /// it would leave the database unreadable until a repair, and the replica may go offline before
+    /// that.
     fn lacks_chunks_of(&self, entry: &proto::Entry) -> bool {
         let store = self.store();
         let is_incomplete = |change: &Change| {

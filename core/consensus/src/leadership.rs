@@ -34,7 +34,8 @@ const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(1);
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the target of a transfer may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a transfer waits for the read leases to be given up. The next leader waits for the rest.
+/// How long a transfer waits for the read leases to be given up. The next leader waits for the
+/// rest.
 const RECALL_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often a node that holds back from elections checks whether it still must.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -157,8 +158,8 @@ impl Leadership {
         step_down_avoiding(&self.raft, &self.client, self.raft.timing, unfit).await;
     }
 
-    /// Makes the other voters elect one of themselves. Unlike a transfer, this works if none of them
-    /// can get the end of this node's log.
+    /// Makes the other voters elect one of themselves. Unlike a transfer, this works if none of
+    /// them can get the end of this node's log.
     pub async fn resign(&self) {
         self.resigned.send_replace(Some(env::now()));
         // A transfer to itself stops the heartbeats, and ends this leader's lease on all voters.

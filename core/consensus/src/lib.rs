@@ -1,5 +1,5 @@
-//! Raft: the only crate that names openraft. The leader appends what it has decided, the apply thread
-//! hands committed entries to the files, and the read barrier makes reads linearizable.
+//! Raft: the only crate that names openraft. The leader appends what it has decided, the apply
+//! thread hands committed entries to the files, and the read barrier makes reads linearizable.
 //!
 //! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
 

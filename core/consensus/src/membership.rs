@@ -272,8 +272,8 @@ impl RaftMembership {
         waited.map(drop).map_err(|e| self.raft.stopped(&e))
     }
 
-    /// The term and index of the last membership that is known to be committed, and whether the member
-    /// `node_id` with the data directory `directory` is in it.
+    /// The term and index of the last membership that is known to be committed, and whether the
+    /// member `node_id` with the data directory `directory` is in it.
     pub fn is_committed_member(
         &self,
         node_id: &str,

@@ -52,11 +52,11 @@ fn raft_config(timing: Timing) -> Result<Arc<openraft::Config>> {
         // Until the membership is known to mean this node: see `follow_membership`.
         enable_elect: false,
         enable_pre_vote: Some(!InjectedBug::SkipPreVote.is_active()),
-        // A restarted leader may have sent entries that its own log lost, so it must be elected anew,
-        // with a pre-vote and only once `enable_elect` allows it.
+        // A restarted leader may have sent entries that its own log lost, so it must be elected
+        // anew, with a pre-vote and only once `enable_elect` allows it.
         enable_leader_restore: Some(false),
-        // A follower that was restored from an older copy has lost what it had acknowledged, and is sent
-        // it again. (One that lost everything is not admitted before it has joined anew.)
+        // A follower that was restored from an older copy has lost what it had acknowledged, and is
+        // sent it again. (One that lost everything is not admitted before it has joined anew.)
         allow_log_reversion: Some(true),
         // The log is purged by size: see `compaction`.
         snapshot_policy: SnapshotPolicy::Never,

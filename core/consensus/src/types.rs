@@ -38,8 +38,8 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// The body of a log entry that is opaque to Raft. The leader encodes it once, and it travels as bytes
-/// to the log, to the peers and to the state machine.
+/// The body of a log entry that is opaque to Raft. The leader encodes it once, and it travels as
+/// bytes to the log, to the peers and to the state machine.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EntryData(pub Bytes);
 

@@ -1,8 +1,8 @@
-//! An agent (<https://docs.oracle.com/en/java/javase/21/docs/specs/jvmti.html>) that loads this library
-//! into the SQLite of sqlite-jdbc, just before that opens its first database.
+//! An agent (<https://docs.oracle.com/en/java/javase/21/docs/specs/jvmti.html>) that loads this
+//! library into the SQLite of sqlite-jdbc, just before that opens its first database.
 //!
-//! The JVM reports when it links a native method. That finds the driver in any class loader and under
-//! any package name, and needs no Java class of ours.
+//! The JVM reports when it links a native method. That finds the driver in any class loader and
+//! under any package name, and needs no Java class of ours.
 
 use std::ffi::{CStr, c_char, c_void};
 use std::ptr::null_mut;
@@ -55,7 +55,8 @@ unsafe extern "system" fn Agent_OnLoad(
     callbacks[NATIVE_METHOD_BIND - FIRST_EVENT] = on_bind as *const c_void;
     let capabilities = [CAN_GENERATE_NATIVE_METHOD_BIND_EVENTS, 0, 0, 0];
     let size = size_of_val(&callbacks);
-    // SAFETY: see above. Each function gets the arguments that the specification lists, and copies them.
+    // SAFETY: see above. Each function gets the arguments that the specification lists, and copies
+    // them.
     let is_ready = unsafe {
         if library.is_null() || ((**vm).v1_2.GetEnv)(vm, (&raw mut tools).cast(), VERSION) != JNI_OK
         {
@@ -71,7 +72,8 @@ unsafe extern "system" fn Agent_OnLoad(
     if is_ready { JNI_OK } else { JNI_ERR }
 }
 
-/// A failure ends the JVM. A pool of connections would otherwise try again, and get one without the VFS.
+/// A failure ends the JVM. A pool of connections would otherwise try again, and get one without the
+/// VFS.
 unsafe extern "system" fn on_bind(
     tools: Tools,
     jni: *mut JNIEnv,
@@ -84,7 +86,8 @@ unsafe extern "system" fn on_bind(
     let mut signature = null_mut();
     let mut class = null_mut();
     type Text = *mut *mut c_char;
-    // SAFETY: the JVM is calling. `jni` is null while it starts. The signature shows the type of `address`.
+    // SAFETY: the JVM is calling. `jni` is null while it starts. The signature shows the type of
+    // `address`.
     unsafe {
         if jni.is_null()
             || !call!(tools, GET_METHOD_NAME, method => jmethodID, &raw mut name => Text, &raw mut signature => Text, null_mut() => Text)

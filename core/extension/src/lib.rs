@@ -1,7 +1,8 @@
 //! The loadable SQLite extension `quorumlite`: the VFS without a node (`docs/extension.md`).
 //!
-//! `quorumlite-vfs` exports the entry point that SQLite calls. This crate adds those for the programs
-//! in which `quorumlite run` cannot call `load_extension`, so that one small library serves them all.
+//! `quorumlite-vfs` exports the entry point that SQLite calls. This crate adds those for the
+//! programs in which `quorumlite run` cannot call `load_extension`, so that one small library
+//! serves them all.
 
 mod jvm;
 mod node;

@@ -1,5 +1,5 @@
-//! The entry point of a Node-API addon (<https://nodejs.org/api/n-api.html>), through which JavaScript
-//! reaches a driver that exports SQLite's functions.
+//! The entry point of a Node-API addon (<https://nodejs.org/api/n-api.html>), through which
+//! JavaScript reaches a driver that exports SQLite's functions.
 
 use std::ffi::{c_char, c_int, c_void};
 use std::path::Path;

@@ -15,14 +15,14 @@ const DT_RUNPATH: usize = 29;
 #[unsafe(link_section = ".init_array")]
 static CONSTRUCTOR: extern "C" fn() = start;
 
-/// This runs in every process of the application, and most of those use no database. So it reports no
-/// failure: `run` does, if the process then writes.
+/// This runs in every process of the application, and most of those use no database. So it reports
+/// no failure: `run` does, if the process then writes.
 extern "C" fn start() {
     if std::env::var_os(quorumlite_vfs::DIRECTORY_VARIABLE).is_none() {
         return;
     }
-    // A plugin that is loaded later gets the library that is loaded now. With a search path of its own,
-    // the program may expect a newer one.
+    // A plugin that is loaded later gets the library that is loaded now. With a search path of its
+    // own, the program may expect a newer one.
     if !quorumlite_vfs::register_at_start(Path::new("")) && !has_search_path() {
         quorumlite_vfs::register_at_start(Path::new(SYSTEM_SQLITE));
     }
@@ -30,14 +30,15 @@ extern "C" fn start() {
 
 /// Whether the program has a `DT_RUNPATH`. Unlike `DT_RPATH`, that does not apply to our `dlopen`.
 fn has_search_path() -> bool {
-    /// Returns 1 for yes, and -1 for no. Both end the iteration at the first object, which is the program.
+    /// Returns 1 for yes, and -1 for no. Both end the iteration at the first object, which is the
+    /// program.
     unsafe extern "C" fn inspect(
         object: *mut libc::dl_phdr_info,
         _: usize,
         _: *mut c_void,
     ) -> c_int {
-        // SAFETY: the dynamic linker describes a mapped object, whose dynamic section is a list of tags
-        // and values that ends with `DT_NULL`.
+        // SAFETY: the dynamic linker describes a mapped object, whose dynamic section is a list of
+        // tags and values that ends with `DT_NULL`.
         unsafe {
             let headers =
                 std::slice::from_raw_parts((*object).dlpi_phdr, (*object).dlpi_phnum.into());

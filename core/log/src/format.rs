@@ -82,7 +82,8 @@ pub(super) struct Header {
     pub previous_end: u64,
     /// The sequence of the oldest segment that was still needed.
     pub first_needed: u64,
-    /// The end of the initial state frames (vote, committed, purged), which are synced with the header.
+    /// The end of the initial state frames (vote, committed, purged), which are synced with the
+    /// header.
     pub state_end: u64,
 }
 
@@ -119,7 +120,8 @@ impl Header {
         if bytes[..8] != MAGIC || u32_at(bytes, 8) != crc32c::crc32c(&bytes[12..]) {
             return Err(HeaderError::Damaged);
         }
-        // The checksum has the same position in all versions, so this version number is not corrupt.
+        // The checksum has the same position in all versions, so this version number is not
+        // corrupt.
         let version = u32_at(bytes, 12);
         if version != VERSION {
             return Err(HeaderError::Version(version));
@@ -174,7 +176,8 @@ impl FrameHead {
         out
     }
 
-    /// Decodes the frame header at the start of `bytes`, which were read at segment offset `offset`.
+    /// Decodes the frame header at the start of `bytes`, which were read at segment offset
+    /// `offset`.
     pub(super) fn decode(binding: Binding, offset: u64, bytes: &[u8]) -> Option<FrameHead> {
         let head = bytes.get(..FRAME_HEAD_LEN as usize)?;
         // A cheap test first: almost all candidates of a scan are zeros.

@@ -37,8 +37,9 @@ impl Entry {
 }
 
 impl Index {
-    /// Adds an unwritten record. Unless the index is empty, `index` must follow the last one. The ticket identifies
-    /// the record, because a truncation may reuse its index before the writer reports its location.
+    /// Adds an unwritten record. Unless the index is empty, `index` must follow the last one. The
+    /// ticket identifies the record, because a truncation may reuse its index before the writer
+    /// reports its location.
     pub(super) fn push(&mut self, term: u64, index: u64, ticket: u64, payload_len: u32) {
         if self.entries.is_empty() {
             self.first = index;

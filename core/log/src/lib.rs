@@ -7,8 +7,9 @@
 //! ```
 //!
 //! Invariants, each covered by a test:
-//! - A segment is renamed into place only after its header and initial state are synced, and the previous
-//!   segment is synced and still linked. Invalid bytes in those parts are always corruption.
+//! - A segment is renamed into place only after its header and initial state are synced, and the
+//!   previous segment is synced and still linked. Invalid bytes in those parts are always
+//!   corruption.
 //! - Each frame records its segment's synced length. An invalid frame that a later frame shows to
 //!   be synced is corruption. Any other invalid frame is a torn write, which recovery zeroes before
 //!   anything is appended.
@@ -139,8 +140,8 @@ impl Log {
     /// Opens or creates the log in `dir`, discards any torn tail, and starts the writer. Blocks.
     ///
     /// # Errors
-    /// `CORRUPTION_LOG` if a record that had been synced is damaged or missing; `FORMAT_TOO_NEW` if a
-    /// newer version wrote it; `STORAGE_FAILED` if the disk fails.
+    /// `CORRUPTION_LOG` if a record that had been synced is damaged or missing; `FORMAT_TOO_NEW` if
+    /// a newer version wrote it; `STORAGE_FAILED` if the disk fails.
     pub fn open(dir: &Path, options: LogOptions) -> quorumlite_base::error::Result<Log> {
         let storage = Directory::open(dir).map_err(|error| storage_failed(dir, &error))?;
         Log::open_on(Arc::new(storage), options)
@@ -198,7 +199,8 @@ impl Log {
         })
     }
 
-    /// Whether the log was closed cleanly before this open. If not, its last records may be missing.
+    /// Whether the log was closed cleanly before this open. If not, its last records may be
+    /// missing.
     pub fn was_closed(&self) -> bool {
         self.0.shared.core.lock().was_closed
     }
@@ -278,8 +280,9 @@ impl Log {
         self.0.shared.submit(done, |core| core.truncate_after(index))
     }
 
-    /// Drops records up to and including `upto`, and deletes segments with no live records. If `upto` is past
-    /// the last record, the log continues after it. Does nothing if already purged that far.
+    /// Drops records up to and including `upto`, and deletes segments with no live records. If
+    /// `upto` is past the last record, the log continues after it. Does nothing if already purged
+    /// that far.
     ///
     /// # Errors
     /// The log is closed or has failed.
@@ -333,8 +336,9 @@ impl Log {
         self.0.shared.core.lock().segments.values().map(|segment| segment.header.capacity).sum()
     }
 
-    /// Like [`Log::index_to_keep`], for the files: a purge of the records before this index leaves at
-    /// most `bytes` of segments, or only the active one. `None` if no purge is needed or possible.
+    /// Like [`Log::index_to_keep`], for the files: a purge of the records before this index leaves
+    /// at most `bytes` of segments, or only the active one. `None` if no purge is needed or
+    /// possible.
     pub fn index_to_keep_in_files(&self, bytes: u64) -> Option<u64> {
         let core = self.0.shared.core.lock();
         let mut newest_first = core.segments.values().rev().map(|segment| &segment.header);
@@ -349,8 +353,8 @@ impl Log {
     }
 
     /// The last index in segments that were removed or replaced externally, or found damaged. A
-    /// restart reports corruption unless the log is purged that far. Losing the active segment fails
-    /// the log instead.
+    /// restart reports corruption unless the log is purged that far. Losing the active segment
+    /// fails the log instead.
     pub fn last_lost(&self) -> Option<u64> {
         let mut segments: Vec<_> = self.0.shared.core.lock().segments.values().cloned().collect();
         segments.pop();
@@ -391,7 +395,8 @@ impl Log {
         self.0.shared.error()
     }
 
-    /// Marks the log as failed for an external reason, such as a missing directory. This is not a clean close.
+    /// Marks the log as failed for an external reason, such as a missing directory. This is not a
+    /// clean close.
     pub fn set_failed(&self, reason: &io::Error) {
         for operation in self.0.shared.fail(reason) {
             (operation.done)(Err(shared::copy(reason)));

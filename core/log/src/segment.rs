@@ -49,8 +49,9 @@ pub(super) struct RecordLocation {
 }
 
 impl Segment {
-    /// Atomically and durably creates a segment of at least `capacity` bytes, starting with `state` and with
-    /// space for a frame of `frame_len` bytes. Uses the file from `preallocation` if its size matches.
+    /// Atomically and durably creates a segment of at least `capacity` bytes, starting with `state`
+    /// and with space for a frame of `frame_len` bytes. Uses the file from `preallocation` if its
+    /// size matches.
     pub(super) fn create(
         storage: &dyn Storage,
         sequence: u64,

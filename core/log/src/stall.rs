@@ -12,8 +12,9 @@ const MAX_RECENT: Duration = Duration::from_secs(3);
 pub struct Stall {
     /// How long the current write and its sync have been running; `None` if the log is idle.
     pub current: Option<Duration>,
-    /// A leaky bucket of 0 to 3 s. It fills while a write has been running for more than 100 ms, and
-    /// drains at the same rate otherwise. Both one long write and a series of slow ones fill it.
+    /// A leaky bucket of 0 to 3 s. It fills while a write has been running for more than 100 ms,
+    /// and drains at the same rate otherwise. Both one long write and a series of slow ones fill
+    /// it.
     pub recent: Duration,
 }
 

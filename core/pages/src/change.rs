@@ -18,9 +18,9 @@ pub struct ChangeEncoder<'a> {
 }
 
 impl ChangeEncoder<'_> {
-    /// Returns the commit that gives the pages `numbers`, which must increase, the content that `read`
-    /// provides. `old` has the pages of the base; without them the commit replaces the database. A
-    /// large commit first passes its chunks to `send`, so that it needs little memory.
+    /// Returns the commit that gives the pages `numbers`, which must increase, the content that
+    /// `read` provides. `old` has the pages of the base; without them the commit replaces the
+    /// database. A large commit first passes its chunks to `send`, so that it needs little memory.
     ///
     /// # Errors
     /// Those of [`DeltaEncoder::add`], `read` and `send`.

@@ -51,8 +51,9 @@ impl Stamp {
         Ok(Stamp::from_metadata(&database.metadata()?))
     }
 
-    /// As [`Stamp::of`], for a file that may just have been written. The system's clock for files ticks
-    /// only every few milliseconds, so this sets the time back a little: any later write then changes it.
+    /// As [`Stamp::of`], for a file that may just have been written. The system's clock for files
+    /// ticks only every few milliseconds, so this sets the time back a little: any later write then
+    /// changes it.
     pub(crate) fn renew(database: &File) -> Result<Stamp> {
         database.backdate(Duration::from_micros(1));
         Stamp::of(database)
@@ -68,7 +69,8 @@ impl Stamp {
         inode
     }
 
-    /// Whether `later` is that of the same file, to which no other program is known to have written.
+    /// Whether `later` is that of the same file, to which no other program is known to have
+    /// written.
     pub(crate) fn describes(self, later: Stamp) -> bool {
         let Stamp::File([size, modified, inode]) = self else {
             return self.inode() != 0 && self.inode() == later.inode();
@@ -99,7 +101,8 @@ impl ChecksumFile {
         Some(ChecksumFile(File::open_existing(path, false).ok()?.into()))
     }
 
-    /// Call this before removing the database file, which would otherwise count as deleted by the user.
+    /// Call this before removing the database file, which would otherwise count as deleted by the
+    /// user.
     pub(crate) fn clear_stamp(path: &Path) -> Result<()> {
         if path.metadata().is_ok_and(|found| found.len() > 0) {
             File::open_existing(path, true)?.write(0, &[0; POSITIONS_OFFSET as usize])?;

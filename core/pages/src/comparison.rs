@@ -1,7 +1,7 @@
 //! How the source of a transfer compares its pages with those of the receiver.
 //!
-//! The receiver sends the checksums of a range of its pages, and gets the pages that differ. It then
-//! asks for the next range, until the response has reached the last page.
+//! The receiver sends the checksums of a range of its pages, and gets the pages that differ. It
+//! then asks for the next range, until the response has reached the last page.
 
 use std::iter;
 

@@ -16,7 +16,8 @@ const SQLITE_FULL: i32 = 13;
 pub enum Error {
     /// A call on this file failed. After a lack of space, the writer can try again.
     Io(PathBuf, io::Error),
-    /// The disk has failed to store the names in this folder. A later sync may succeed without them.
+    /// The disk has failed to store the names in this folder. A later sync may succeed without
+    /// them.
     FolderSync(PathBuf, io::Error),
     /// Another program is writing to the database, another writer has it open, or a lock was
     /// briefly busy. The call can be repeated.

@@ -1,7 +1,8 @@
 //! [`ExclusiveLock`]: what a connection holds for `PRAGMA locking_mode = EXCLUSIVE`.
 //!
-//! It is a lock on one byte of a file in the data directory. It therefore ends with its process, outlasts a
-//! change of the node's owner, and works before the database exists. Other machines do not see it.
+//! It is a lock on one byte of a file in the data directory. It therefore ends with its process,
+//! outlasts a change of the node's owner, and works before the database exists. Other machines do
+//! not see it.
 
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -21,8 +22,8 @@ pub struct ExclusiveLock {
 }
 
 impl ExclusiveLock {
-    /// Takes the lock of the database `name` of the node in `dir`. Returns `None` if it is taken, or if
-    /// [`ExclusiveLock::is_free`] is running.
+    /// Takes the lock of the database `name` of the node in `dir`. Returns `None` if it is taken,
+    /// or if [`ExclusiveLock::is_free`] is running.
     ///
     /// # Errors
     /// `Io`.

@@ -1,7 +1,7 @@
 //! [`File`]: positional I/O and byte-range locks, with the path in every error.
 //!
-//! The locks belong to the open file, not to the process as POSIX locks do. They therefore also hold
-//! between threads, and against another copy of SQLite in this process.
+//! The locks belong to the open file, not to the process as POSIX locks do. They therefore also
+//! hold between threads, and against another copy of SQLite in this process.
 
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use std::ops::Range;
@@ -155,7 +155,8 @@ impl File {
         self.inner.write_all_at(buffer, offset).map_err(at(&self.path))
     }
 
-    /// Copies the content and the permissions to a new file, and syncs that. A failure leaves no file.
+    /// Copies the content and the permissions to a new file, and syncs that. A failure leaves no
+    /// file.
     pub(crate) fn copy_to(&self, path: &Path) -> Result<()> {
         let copy = || {
             remove(path)?;
@@ -208,7 +209,8 @@ impl File {
         self.metadata().is_ok_and(|found| link_count(&found) == 0)
     }
 
-    /// Locks `bytes`, on which this file must hold no lock. Returns false if another lock conflicts.
+    /// Locks `bytes`, on which this file must hold no lock. Returns false if another lock
+    /// conflicts.
     pub(crate) fn try_lock(&self, bytes: Range<u64>, lock: Lock) -> Result<bool> {
         os::try_lock(&self.inner, bytes, lock).map_err(at(&self.path))
     }

@@ -22,8 +22,8 @@ use crate::wal_index::WalIndex;
 /// Where a database is.
 #[derive(Debug, Clone)]
 pub struct Paths {
-    /// The SQLite file, as an absolute path without symbolic links. SQLite looks for the WAL and its
-    /// index beside the real file.
+    /// The SQLite file, as an absolute path without symbolic links. SQLite looks for the WAL and
+    /// its index beside the real file.
     pub database: PathBuf,
     /// The checksums of its pages. This file can be in any folder, and is rebuilt if it is missing.
     pub checksums: PathBuf,
@@ -44,8 +44,8 @@ impl Paths {
         with_suffix(&self.database, suffix)
     }
 
-    /// Where a new database file is written before it gets its name. This name is short, because that
-    /// of the database may be as long as the file system allows.
+    /// Where a new database file is written before it gets its name. This name is short, because
+    /// that of the database may be as long as the file system allows.
     pub(crate) fn partial(&self) -> PathBuf {
         let hash = xxh3_64(self.database.as_os_str().as_encoded_bytes());
         self.database.with_file_name(format!("{hash:016x}.quorumlite"))
@@ -134,7 +134,8 @@ impl Files {
         self.database.read(u64::from(number - 1) * u64::from(shape.page_size), page)
     }
 
-    /// Deletes the WAL, which must be empty, and its index, unless somebody else has the database open.
+    /// Deletes the WAL, which must be empty, and its index, unless somebody else has the database
+    /// open.
     pub(crate) fn remove_wal_if_unused(self, paths: &Paths) -> Result<()> {
         let Files { database, wal, index, .. } = self;
         // Windows does not delete a file that is mapped.
@@ -169,8 +170,9 @@ fn open_own_wal(paths: &Paths) -> Option<(File, Recovered, ChecksumFile)> {
     checksums.has_record_of(&recovered.state).then_some((wal, recovered, checksums))
 }
 
-/// Whether our own WAL lies beside a file with a page that no checkpoint can have written. If the WAL
-/// has that page too, both together look sound, and the next checkpoint would destroy that file.
+/// Whether our own WAL lies beside a file with a page that no checkpoint can have written. If the
+/// WAL has that page too, both together look sound, and the next checkpoint would destroy that
+/// file.
 pub(crate) fn wal_covers_foreign_file(paths: &Paths) -> Result<bool> {
     let Some((wal, Recovered { state, pages }, checksums)) = open_own_wal(paths) else {
         return Ok(false);

@@ -1,7 +1,7 @@
 //! Switches a plain SQLite file to WAL mode.
 //!
-//! SQLite would do that only if nobody else has a lock on the file. But when another program has copied
-//! over a database, the idle connections of our VFS still have theirs.
+//! SQLite would do that only if nobody else has a lock on the file. But when another program has
+//! copied over a database, the idle connections of our VFS still have theirs.
 
 use std::path::Path;
 
@@ -11,11 +11,13 @@ use crate::files::with_suffix;
 use crate::lock_file::{LockFile, PLAIN_SHARED_BYTES};
 use crate::page::{CHANGE_COUNTERS, MAGIC};
 
-/// Changes the header of the database at `path` (<https://www.sqlite.org/fileformat2.html#the_database_header>),
-/// unless it is in WAL mode already. That is one write within one sector, so it needs no journal.
+/// Changes the header of the database at `path`
+/// (<https://www.sqlite.org/fileformat2.html#the_database_header>), unless it is in WAL mode
+/// already. That is one write within one sector, so it needs no journal.
 ///
 /// # Errors
-/// `Locked` if a plain SQLite is in a transaction, or has left one unfinished; `NotADatabase`; `Io`.
+/// `Locked` if a plain SQLite is in a transaction, or has left one unfinished; `NotADatabase`;
+/// `Io`.
 pub fn switch_to_wal(path: &Path) -> Result<()> {
     let file = LockFile::open(path, true, None, || File::open_existing(path, true))?;
     if file.read_array(18)? == [2, 2] {

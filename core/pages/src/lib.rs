@@ -1,5 +1,5 @@
-//! A plain SQLite file in WAL mode, read and written page by page. This crate runs no SQL, and knows
-//! nothing about Raft or the network.
+//! A plain SQLite file in WAL mode, read and written page by page. This crate runs no SQL, and
+//! knows nothing about Raft or the network.
 //!
 //! ```text
 //! changed pages ─ DeltaEncoder ─> Delta ─ (the caller's log) ─> Writer ─> app.db-wal ─> app.db
@@ -7,29 +7,31 @@
 //!                      └──────────────────── Reader, in any process <─────────┴────────────┘
 //! ```
 //!
-//! One [`Writer`] owns the files, and any number of [`Reader`]s take snapshots without its help. Both
-//! follow SQLite's own locking protocol (<https://www.sqlite.org/walformat.html>). Any SQLite can
-//! therefore read the files at the same time, and one that tries to write gets "database is locked".
+//! One [`Writer`] owns the files, and any number of [`Reader`]s take snapshots without its help.
+//! Both follow SQLite's own locking protocol (<https://www.sqlite.org/walformat.html>). Any SQLite
+//! can therefore read the files at the same time, and one that tries to write gets "database is
+//! locked".
 //!
 //! A [`Store`](store::Store) keeps all databases of a node equal to one log. [`Places`] gives them
-//! names that are the same on every machine, and [`SharedMemory`] tells other processes whether they
-//! may read them.
+//! names that are the same on every machine, and [`SharedMemory`] tells other processes whether
+//! they may read them.
 //!
 //! # Checksums and recovery
 //!
 //! Every page has a checksum, which is kept in a separate file and verified at each read. Their sum
-//! is the checksum of the database, and each commit names it in its [`Position`]. The WAL's index has
-//! no checksums: it counts as memory, and each writer rebuilds it.
+//! is the checksum of the database, and each commit names it in its [`Position`]. The WAL's index
+//! has no checksums: it counts as memory, and each writer rebuilds it.
 //!
-//! A commit is not synced, because the caller's log can repeat it. After a power cut, the files hold
-//! some commit since the last [`Writer::sync`], but nothing on disk says which. The checksum does:
-//! recovery skips the commits in the log up to the one that has the checksum of the files. If none has,
-//! the files are damaged, or another program has changed them.
+//! A commit is not synced, because the caller's log can repeat it. After a power cut, the files
+//! hold some commit since the last [`Writer::sync`], but nothing on disk says which. The checksum
+//! does: recovery skips the commits in the log up to the one that has the checksum of the files. If
+//! none has, the files are damaged, or another program has changed them.
 //!
 //! Invariants, each covered by a test:
 //! - A commit becomes visible only if the resulting checksum is the one that it names.
-//! - The WAL is synced before a checkpoint overwrites the database file. That file and the checksums
-//!   are synced before the WAL starts again, and the new WAL header before the first frame.
+//! - The WAL is synced before a checkpoint overwrites the database file. That file and the
+//!   checksums are synced before the WAL starts again, and the new WAL header before the first
+//!   frame.
 //! - The writer may die between any two steps. Snapshots stay valid, and new ones can be taken.
 //! - After a failed sync, the writer refuses to commit, sync or checkpoint.
 //!

@@ -1,8 +1,9 @@
 //! [`LockFile`]: the database file or the WAL's index, the two files on which SQLite takes locks.
 //!
 //! On Unix, closing any descriptor of a file releases all POSIX locks that the process has on it. A
-//! plain SQLite in this process would not notice that it had lost its snapshot or its write lock. So
-//! while a plain SQLite has the database open, these descriptors are unlocked and kept for reuse.
+//! plain SQLite in this process would not notice that it had lost its snapshot or its write lock.
+//! So while a plain SQLite has the database open, these descriptors are unlocked and kept for
+//! reuse.
 
 use std::ops::{Deref, Range};
 use std::path::Path;
@@ -16,8 +17,8 @@ use crate::error::Result;
 use crate::file::{File, at};
 use crate::page::LOCK_OFFSET;
 
-/// Each user of a database holds a shared lock on these bytes of its file. Whoever gets an exclusive one
-/// is the last, and may delete the WAL.
+/// Each user of a database holds a shared lock on these bytes of its file. Whoever gets an
+/// exclusive one is the last, and may delete the WAL.
 pub(crate) const SHARED_BYTES: Range<u64> = LOCK_OFFSET + 2..LOCK_OFFSET + 512;
 /// This crate locks only the first of them, so a lock on the others reveals a plain SQLite.
 pub(crate) const OWN_SHARED_BYTE: Range<u64> = SHARED_BYTES.start..SHARED_BYTES.start + 1;
@@ -40,7 +41,8 @@ pub(crate) struct LockFile {
 }
 
 impl LockFile {
-    /// Reuses a descriptor of `path`, or else calls `open`. `database` is `None` for the database file.
+    /// Reuses a descriptor of `path`, or else calls `open`. `database` is `None` for the database
+    /// file.
     pub(crate) fn open(
         path: &Path,
         is_writable: bool,

@@ -62,8 +62,8 @@ pub fn set_new_places(dir: &Path, keys: &[String]) -> Result<()> {
     write_list(dir, NEW_PLACES, keys)
 }
 
-/// Whether the machine of the node in `dir` ran the application last. If so, the files in its places
-/// that are not replicated are the application's own, and no leftovers.
+/// Whether the machine of the node in `dir` ran the application last. If so, the files in its
+/// places that are not replicated are the application's own, and no leftovers.
 pub fn ran_last(dir: &Path) -> bool {
     dir.join(RAN_LAST).exists()
 }

@@ -9,8 +9,8 @@ use crate::places::{MAIN, is_valid_name};
 
 const MAX_NEW_NAME_BYTES: usize = 200;
 
-/// Whether `pattern` selects the database `name`. A `*` stands for any text, including slashes. A pattern
-/// that has one never selects [`MAIN`], which usually holds the accounts of all tenants.
+/// Whether `pattern` selects the database `name`. A `*` stands for any text, including slashes. A
+/// pattern that has one never selects [`MAIN`], which usually holds the accounts of all tenants.
 pub fn matches(pattern: &str, name: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
@@ -40,8 +40,8 @@ pub fn select<'a, T>(
         .filter(move |(name, _)| matches(pattern, name))
 }
 
-/// Checks the name for a new database. It must also be usable as a relative path, and as a pattern that
-/// selects only itself.
+/// Checks the name for a new database. It must also be usable as a relative path, and as a pattern
+/// that selects only itself.
 ///
 /// # Errors
 /// `Config` (`CONFIG_INVALID`).
@@ -52,8 +52,9 @@ pub fn check_new(name: &str) -> Result<()> {
         return Ok(());
     }
     let message = format!(
-        "{:?} cannot be the name of a database. Use 1 to {MAX_NEW_NAME_BYTES} bytes that would be a \
-         valid relative path, such as \"users/ann\", and do not end it with -wal, -shm or -journal",
+        "{:?} cannot be the name of a database. Use 1 to {MAX_NEW_NAME_BYTES} bytes that would be \
+         a valid relative path, such as \"users/ann\", and do not end it with -wal, -shm or \
+         -journal",
         shorten(name)
     );
     Err(Error::invalid(message))

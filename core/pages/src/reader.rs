@@ -20,8 +20,8 @@ const MAX_ATTEMPTS: u32 = 10_000;
 /// Reads one snapshot at a time, like a connection of SQLite. It needs the writer only to open: it
 /// continues if the writer closes or dies, and sees the commits of the next one.
 ///
-/// A snapshot never blocks commits, but the WAL grows until it ends. The methods of [`Pages`] describe
-/// the last snapshot, and reading needs one that has not ended.
+/// A snapshot never blocks commits, but the WAL grows until it ends. The methods of [`Pages`]
+/// describe the last snapshot, and reading needs one that has not ended.
 pub struct Reader {
     files: Files,
     last: Option<Snapshot>,
@@ -52,17 +52,19 @@ impl Reader {
         })
     }
 
-    /// Another reader of the same database. It needs one descriptor, where [`Reader::open`] needs five.
+    /// Another reader of the same database. It needs one descriptor, where [`Reader::open`] needs
+    /// five.
     pub fn try_clone(&self) -> Result<Reader> {
         Ok(Reader { files: self.files.try_clone()?, last: None, pin: None, buffer: Vec::new() })
     }
 
-    /// Ends the current snapshot, and begins one of the last commit. Pages that were read at the same
-    /// position are still valid.
+    /// Ends the current snapshot, and begins one of the last commit. Pages that were read at the
+    /// same position are still valid.
     ///
     /// # Errors
-    /// `NotOpen` if the position of the files is not known: the writer is still recovering, or another
-    /// program has written since it closed. `Locked` if a suspended program blocks all read marks; `Io`.
+    /// `NotOpen` if the position of the files is not known: the writer is still recovering, or
+    /// another program has written since it closed. `Locked` if a suspended program blocks all read
+    /// marks; `Io`.
     pub fn begin(&mut self) -> Result<Position> {
         self.end()?;
         for attempt in 0..MAX_ATTEMPTS {
@@ -87,8 +89,9 @@ impl Reader {
         Some(self.last.filter(|last| self.files.index.header() == Some(last.header))?.position)
     }
 
-    /// Moves the current snapshot to the last commit if `accepts` agrees, and returns whether it did.
-    /// `accepts` gets that commit's position, and the numbers of the pages that may have changed.
+    /// Moves the current snapshot to the last commit if `accepts` agrees, and returns whether it
+    /// did. `accepts` gets that commit's position, and the numbers of the pages that may have
+    /// changed.
     ///
     /// The snapshot keeps its read mark. An earlier mark protects later frames as well, and mark 0
     /// lets the WAL start again only before it has any later frame.
@@ -122,8 +125,8 @@ impl Reader {
         Ok(is_accepted)
     }
 
-    /// If the current snapshot is of the last commit, gives it the read mark that a new one would get. It
-    /// then holds back no more of the WAL than necessary, and is protected throughout.
+    /// If the current snapshot is of the last commit, gives it the read mark that a new one would
+    /// get. It then holds back no more of the WAL than necessary, and is protected throughout.
     ///
     /// # Errors
     /// `Malformed` without a snapshot; `Io`.
@@ -178,8 +181,9 @@ impl Reader {
         Ok(Some(position))
     }
 
-    /// Whether `mark`, which had the value `frame` and has just been locked, protects the commit `header`.
-    /// Before the lock, a checkpoint may have copied later frames or started the WAL again.
+    /// Whether `mark`, which had the value `frame` and has just been locked, protects the commit
+    /// `header`. Before the lock, a checkpoint may have copied later frames or started the WAL
+    /// again.
     fn is_protected(&self, header: Header, mark: usize, frame: u32) -> bool {
         let index = &self.files.index;
         index.header() == Some(header) && (mark == 0 || index.mark(mark) == frame)

@@ -32,8 +32,8 @@ impl RecentCommits {
         self.count.fetch_add(1, SeqCst);
     }
 
-    /// The versions that have built on `base_version` since the [count](Self::count) was `since`, as
-    /// far as they are still recorded.
+    /// The versions that have built on `base_version` since the [count](Self::count) was `since`,
+    /// as far as they are still recorded.
     pub fn successors(&self, base_version: u64, since: u64) -> Vec<u64> {
         // An owner that was killed may have overwritten half of the oldest slot.
         let first = since.max(self.count().saturating_sub(CAPACITY - 1));

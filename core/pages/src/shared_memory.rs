@@ -26,15 +26,17 @@ pub struct Shared {
     pub read_lease: ReadLease,
     owner: AtomicU64,
     applied: AtomicU64,
-    /// The highest log index that a handle of the node has written or read, in any process. `session`
-    /// reads wait for it. Handles share it because connections to one SQLite file see each other's commits.
+    /// The highest log index that a handle of the node has written or read, in any process.
+    /// `session` reads wait for it. Handles share it because connections to one SQLite file see
+    /// each other's commits.
     pub session_index: AtomicU64,
     /// No file has shown a commit beyond this log index.
     pub visible_index: AtomicU64,
     epoch: AtomicU64,
     /// Not 0 once the node has stopped after a failure. Its files then fall behind.
     has_failed: AtomicU64,
-    /// The number of each early lock that is neither confirmed nor revoked, in the slot that it names.
+    /// The number of each early lock that is neither confirmed nor revoked, in the slot that it
+    /// names.
     early_locks: [AtomicU64; EARLY_LOCKS],
     /// How many connections of other processes have a write lock or wait for a commit. After a
     /// crash, it tells the next owner how many commits to expect.
@@ -49,8 +51,8 @@ pub struct Shared {
 /// A [`Shared`] in a file of the data directory.
 pub struct SharedMemory(MmapRaw);
 
-/// A [`SharedMemory`] that can be unmapped while its holder lives on. Windows cannot delete a mapped file,
-/// and a closed node may stay in memory until a garbage collector frees it.
+/// A [`SharedMemory`] that can be unmapped while its holder lives on. Windows cannot delete a
+/// mapped file, and a closed node may stay in memory until a garbage collector frees it.
 pub struct ClosableMemory(ArcSwap<SharedMemory>);
 
 /// Keeps the memory of a [`ClosableMemory`] mapped.
@@ -170,8 +172,8 @@ impl Shared {
         self.is_dial_out.store(is_dial_out.into(), SeqCst);
     }
 
-    /// A number that changes when some file is replaced or falls behind the log. Every connection must
-    /// then ask the node for its database again.
+    /// A number that changes when some file is replaced or falls behind the log. Every connection
+    /// must then ask the node for its database again.
     #[inline]
     pub fn epoch(&self) -> u64 {
         self.epoch.load(SeqCst)
@@ -186,8 +188,8 @@ impl Shared {
         self.slot(number).compare_exchange(0, number, SeqCst, SeqCst).is_ok()
     }
 
-    /// Removes the early lock `number`, and returns whether it was still there. Its holder calls this
-    /// to confirm it, and the node to revoke it, so only one of them succeeds.
+    /// Removes the early lock `number`, and returns whether it was still there. Its holder calls
+    /// this to confirm it, and the node to revoke it, so only one of them succeeds.
     pub fn take_early_lock(&self, number: u64) -> bool {
         number != 0 && self.slot(number).compare_exchange(number, 0, SeqCst, SeqCst).is_ok()
     }

@@ -63,7 +63,8 @@ impl WalState {
         HEADER as u64 + u64::from(frame) * (FRAME_HEADER as u64 + u64::from(self.shape.page_size))
     }
 
-    /// Adds the next frame to `output`. A commit frame stores the page count of [`WalState::shape`].
+    /// Adds the next frame to `output`. A commit frame stores the page count of
+    /// [`WalState::shape`].
     pub(crate) fn append(
         &mut self,
         number: u32,

@@ -2,8 +2,8 @@
 //! (<https://www.sqlite.org/walformat.html#the_wal_index_file_format>).
 //!
 //! It has a header that describes the last commit, hash tables that find a page's frames, and five
-//! **read marks**. A reader holds a shared lock on one mark, and a checkpoint copies no frame beyond
-//! a locked mark. Mark 0 is for readers that use only the database file.
+//! **read marks**. A reader holds a shared lock on one mark, and a checkpoint copies no frame
+//! beyond a locked mark. Mark 0 is for readers that use only the database file.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use crate::lock_file::LockFile;
 use crate::page::{Shape, pack_page_size, unpack_page_size};
 use crate::wal::{FORMAT_VERSION, WalState, add_to_checksum};
 
-/// The file consists of regions. Each has the page numbers of its frames, and then their hash table.
+/// The file consists of regions. Each has the page numbers of its frames, and then their hash
+/// table.
 const REGION_BYTES: usize = 32_768;
 const REGION_FRAMES: usize = 4096;
 const SLOTS: usize = 8192;
@@ -52,8 +53,8 @@ impl Header {
         let WalState { shape, frames, salt: [s0, s1, s2, s3, s4, s5, s6, s7], .. } = *state;
         let [size0, size1] = pack_page_size(shape.page_size).to_ne_bytes();
         let flags = u32::from_ne_bytes([1, state.is_big_endian.into(), size0, size1]);
-        // Without frames, SQLite must take the size from the file, which the application may overwrite.
-        // Our readers find it in the second word, which SQLite does not use.
+        // Without frames, SQLite must take the size from the file, which the application may
+        // overwrite. Our readers find it in the second word, which SQLite does not use.
         let mut words = [0; HEADER_WORDS];
         words[..5].copy_from_slice(&[FORMAT_VERSION, shape.page_count, change, flags, frames]);
         words[5] = if frames == 0 { 0 } else { shape.page_count };
@@ -103,8 +104,8 @@ pub(crate) struct WalIndex {
     map: MmapRaw,
     /// Holds the locks.
     file: LockFile,
-    /// The same file, opened again. A mapping keeps the locks of its descriptor alive, and a forked child
-    /// inherits it.
+    /// The same file, opened again. A mapping keeps the locks of its descriptor alive, and a forked
+    /// child inherits it.
     mapped: Arc<LockFile>,
 }
 
@@ -155,8 +156,8 @@ impl WalIndex {
         self.map_up_to(frame)
     }
 
-    /// The header of the last commit. The writer changes its two copies one after the other, so one is
-    /// valid even if it has died in between.
+    /// The header of the last commit. The writer changes its two copies one after the other, so one
+    /// is valid even if it has died in between.
     pub(crate) fn header(&self) -> Option<Header> {
         let copy = |words: &[AtomicU32]| Header(std::array::from_fn(|i| words[i].load(SeqCst)));
         self.words(0).chunks(HEADER_WORDS).take(2).map(copy).find(Header::is_valid)
@@ -211,7 +212,8 @@ impl WalIndex {
         self.file.unlock(mark_locks(marks))
     }
 
-    /// The offset of the lock of the earliest of `marks` that is in use. The caller must hold none of them.
+    /// The offset of the lock of the earliest of `marks` that is in use. The caller must hold none
+    /// of them.
     pub(crate) fn oldest_lock(&self, marks: Range<usize>) -> Result<Option<u64>> {
         let mut marks = Vec::from_iter(marks);
         marks.sort_by_cached_key(|mark| self.mark(*mark));
@@ -246,8 +248,8 @@ impl WalIndex {
         self.pages(region)[entry - 1].load(Relaxed)
     }
 
-    /// Adds the next frame, for which [`WalIndex::reserve`] has made room. Readers ignore it until a
-    /// header includes it.
+    /// Adds the next frame, for which [`WalIndex::reserve`] has made room. Readers ignore it until
+    /// a header includes it.
     pub(crate) fn append(&self, frame: u32, number: u32) {
         let (region, entry) = locate(frame);
         let slots = self.slots(region);
@@ -265,8 +267,8 @@ impl WalIndex {
         }
     }
 
-    /// Rewrites the tables for a recovered WAL, whose frames have these page numbers. Readers may be
-    /// using them: each entry that they can need gets the value that it already has.
+    /// Rewrites the tables for a recovered WAL, whose frames have these page numbers. Readers may
+    /// be using them: each entry that they can need gets the value that it already has.
     ///
     /// # Errors
     /// `Locked` if the WAL has lost frames, and a snapshot may depend on them.
@@ -308,7 +310,8 @@ impl WalIndex {
 
     /// The first half of `region`.
     fn words(&self, region: usize) -> &[AtomicU32] {
-        // SAFETY: see `region`. Other processes change the memory, so it is accessed only atomically.
+        // SAFETY: see `region`. Other processes change the memory, so it is accessed only
+        // atomically.
         unsafe { std::slice::from_raw_parts(self.region(region).cast(), REGION_FRAMES) }
     }
 
@@ -320,8 +323,8 @@ impl WalIndex {
         }
     }
 
-    /// An aligned pointer to [`REGION_BYTES`] of memory, which stay mapped while `self` is borrowed.
-    /// Nobody truncates the file while this holds [`IN_USE_LOCK`].
+    /// An aligned pointer to [`REGION_BYTES`] of memory, which stay mapped while `self` is
+    /// borrowed. Nobody truncates the file while this holds [`IN_USE_LOCK`].
     fn region(&self, region: usize) -> *mut u8 {
         assert!((region + 1) * REGION_BYTES <= self.map.len(), "the region is not mapped");
         self.map.as_mut_ptr().wrapping_add(region * REGION_BYTES)
@@ -330,8 +333,8 @@ impl WalIndex {
 
 /// Takes the locks of every user. The first one empties the file, whose content cannot be trusted.
 ///
-/// The checkpoint lock keeps SQLite from checkpointing, which would not update the checksums, and from
-/// rebuilding the index.
+/// The checkpoint lock keeps SQLite from checkpointing, which would not update the checksums, and
+/// from rebuilding the index.
 fn join(file: &File) -> Result<()> {
     if file.try_lock(byte(IN_USE_LOCK), Lock::Exclusive)? {
         // Windows cannot truncate a file whose mapping lingers.

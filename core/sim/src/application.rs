@@ -101,7 +101,8 @@ async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()
             }
             return note!("has stopped: {}", status.not_serving.unwrap_or_default());
         }
-        // A node only learns of its removal by asking. If all its known peers have moved, it needs an operator.
+        // A node only learns of its removal by asking. If all its known peers have moved, it needs
+        // an operator.
         if status.leader_id.is_some() {
             led = kernel::now();
         } else if kernel::now() > led + LEADERLESS_TIMEOUT

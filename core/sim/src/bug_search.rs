@@ -54,7 +54,8 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
     let runs = |workload| plan.workloads.contains(&workload);
     let can_fail_over = plan.machines >= 3;
     let loses_disk = plan.member_fault == Some(MemberFault::EmptyDisk);
-    // A node that lags then gets a snapshot, which replaces its system database and skips old entries.
+    // A node that lags then gets a snapshot, which replaces its system database and skips old
+    // entries.
     let purges = plan.faults.contains(&Fault::Purge) || plan.faults.contains(&Fault::Snapshot);
     let flips_bits = plan.member_fault == Some(MemberFault::BitFlip);
     match bug {

@@ -63,7 +63,8 @@ impl Campaign {
         failed == 0
     }
 
-    /// Passes each verdict to `should_continue`. If that returns false, running seeds finish and no more start.
+    /// Passes each verdict to `should_continue`. If that returns false, running seeds finish and no
+    /// more start.
     pub fn run(
         &self,
         seeds: impl Iterator<Item = u64> + Send,

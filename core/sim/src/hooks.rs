@@ -26,8 +26,8 @@ pub fn install() {
     BEFORE_SYNC.get_or_init(|| sync);
     BEFORE_WRITE.get_or_init(|| write);
     quorumlite_sqlite::initialize().expect("SQLite is unused");
-    // SAFETY: this operation takes a seed and a connection, which may be null. The extension opens no
-    // connection and closes none.
+    // SAFETY: this operation takes a seed and a connection, which may be null. The extension opens
+    // no connection and closes none.
     unsafe {
         let seed = rng::within(1..=1 << 30) as c_int;
         let none = std::ptr::null_mut::<ffi::sqlite3>();

@@ -1,9 +1,10 @@
 //! Deterministic simulation of a Quorumlite cluster in one process. See `docs/testing.md`.
 //!
-//! Nodes run their real code, including threads, runtime, log and SQLite. Their environment is simulated:
+//! Nodes run their real code, including threads, runtime, log and SQLite. Their environment is
+//! simulated:
 //!
-//! - `kernel` lets one thread run at a time, chosen by the seed, and has the clocks and the random numbers. Time passes
-//!   only where all threads wait, so a minute takes a fraction of a second.
+//! - `kernel` lets one thread run at a time, chosen by the seed, and has the clocks and the random
+//!   numbers. Time passes only where all threads wait, so a minute takes a fraction of a second.
 //! - `network` stands in for TCP.
 //! - `quorumlite_sim_disk` records writes and syncs, and reconstructs the disk after a power cut.
 //!

@@ -59,7 +59,8 @@ pub struct Plan {
     pub sickness: Option<Sickness>,
     /// After the other faults, [`Fault::ReadLease`] is injected several times.
     pub checks_read_leases: bool,
-    /// Besides the workloads, a driver's connections use two more databases, as under `quorumlite run`.
+    /// Besides the workloads, a driver's connections use two more databases, as under
+    /// `quorumlite run`.
     pub has_places: bool,
     /// After the other faults, [`Workload::Flags`] runs alone during network faults.
     pub repeats_writes: bool,
@@ -142,8 +143,9 @@ impl Plan {
             plan.token_devices = 0;
         }
         if plan.faults.contains(&Fault::DiskFull) {
-            // A full disk cannot record a refusal, so a late copy of the write may still commit. A sender that
-            // retries reports an unknown outcome then, but it does not know of the network's duplicates.
+            // A full disk cannot record a refusal, so a late copy of the write may still commit. A
+            // sender that retries reports an unknown outcome then, but it does not know of the
+            // network's duplicates.
             plan.faults.retain(|fault| *fault != Fault::Duplicates);
         }
         if plan.removes_leader {
@@ -355,7 +357,8 @@ pub enum Sickness {
     AllDisks,
     /// A client process is suspended while it holds the write lock.
     SuspendedClient,
-    /// A follower's disk answers once a second, while all members read and write with hardly a pause.
+    /// A follower's disk answers once a second, while all members read and write with hardly a
+    /// pause.
     BusyFollowerDisk,
     /// The disk of an idle leader hangs, and then single writes arrive.
     IdleLeaderDisk,

@@ -122,7 +122,8 @@ impl Run {
     }
 }
 
-/// Tunes the process. Only the CPU affinity affects results, since nodes size their pools by core count.
+/// Tunes the process. Only the CPU affinity affects results, since nodes size their pools by core
+/// count.
 fn configure_process(core: usize) {
     // SAFETY: each call gets valid output pointers, with their sizes.
     unsafe {

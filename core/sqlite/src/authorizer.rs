@@ -83,7 +83,8 @@ impl Action<'_> {
         let (code, message) = match self.code {
             ffi::SQLITE_FUNCTION if self.second == Some("load_extension") => (
                 ErrorCode::ForbiddenStatement,
-                "load_extension() is not available: the application can register functions with a session instead",
+                "load_extension() is not available: the application can register functions with a \
+                 session instead",
             ),
             ffi::SQLITE_FUNCTION if self.handles_addresses() => (
                 ErrorCode::ForbiddenStatement,
@@ -93,17 +94,17 @@ impl Action<'_> {
             _ if !is_shared && is_trusted => return Ok(()),
             _ if origin == Origin::Device && !self.is_allowed_to_devices() => (
                 ErrorCode::ForbiddenRights,
-                "a device token only allows changes to the rows of the application's tables: use a member \
-                 of the cluster for the schema, settings, locks and feeds",
+                "a device token only allows changes to the rows of the application's tables: use \
+                 a member of the cluster for the schema, settings, locks and feeds",
             ),
             ffi::SQLITE_SAVEPOINT if scope == Scope::Replay && !self.second.is_some_and(is_own) => {
                 return Ok(());
             }
             ffi::SQLITE_TRANSACTION | ffi::SQLITE_SAVEPOINT if is_shared => (
                 ErrorCode::ForbiddenStatement,
-                "BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed here: every write is a \
-                 transaction, execute_batch() applies several statements atomically, and transaction() \
-                 starts an interactive transaction",
+                "BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not allowed here: every write \
+                 is a transaction, execute_batch() applies several statements atomically, and \
+                 transaction() starts an interactive transaction",
             ),
             // VACUUM attaches a database without a name, while it runs.
             ffi::SQLITE_ATTACH if !is_shared && self.first.is_empty() && self.is_running => {
@@ -111,8 +112,8 @@ impl Action<'_> {
             }
             ffi::SQLITE_ATTACH if !is_trusted => (
                 ErrorCode::ForbiddenStatement,
-                "SQL from the network cannot use ATTACH or VACUUM INTO, which open files on the server: \
-                 download a backup instead",
+                "SQL from the network cannot use ATTACH or VACUUM INTO, which open files on the \
+                 server: download a backup instead",
             ),
             ffi::SQLITE_ATTACH | ffi::SQLITE_DETACH if is_shared => (
                 ErrorCode::ForbiddenStatement,
@@ -123,13 +124,15 @@ impl Action<'_> {
             {
                 (
                     ErrorCode::ForbiddenStatement,
-                    "SQL from the network cannot guard locks or acknowledge feeds: use /api/feeds instead",
+                    "SQL from the network cannot guard locks or acknowledge feeds: use /api/feeds \
+                     instead",
                 )
             }
             ffi::SQLITE_PRAGMA => return self.check_pragma(scope),
             _ if is_shared && self.is_temporary() => (
                 ErrorCode::ForbiddenStatement,
-                "temporary tables, views and triggers need a connection of their own: use a session, or WITH",
+                "temporary tables, views and triggers need a connection of their own: use a \
+                 session, or WITH",
             ),
             _ if !is_trusted && self.names("sqlite_dbpage") => (
                 ErrorCode::ForbiddenStatement,

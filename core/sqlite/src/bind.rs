@@ -63,7 +63,10 @@ fn by_name<'a>(
     let mut bound = Vec::with_capacity(names.len());
     for (number, full) in (1..).zip(names) {
         let name = bare(full).ok_or_else(|| {
-            format!("parameter {number} of the statement has no name (?), but parameters were given by name: pass a list, or write :name")
+            format!(
+                "parameter {number} of the statement has no name (?), but parameters were \
+                     given by name: pass a list, or write :name"
+            )
         })?;
         let found = [Some(name), full.as_deref()]
             .into_iter()

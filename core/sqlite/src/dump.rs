@@ -18,16 +18,18 @@ use crate::sql::{quote, tokens};
 
 /// The kind, name and SQL of each object. Virtual tables precede their shadow tables, even after
 /// VACUUM.
-const OBJECTS: &str = "SELECT iif(type = 'table' AND rootpage = 0, 'virtual', type) AS kind, name, sql \
-    FROM sqlite_schema WHERE sql NOT NULL ORDER BY kind <> 'virtual', kind <> 'table', rowid";
+const OBJECTS: &str = "SELECT iif(type = 'table' AND rootpage = 0, 'virtual', type) AS kind, \
+                       name, sql FROM sqlite_schema WHERE sql NOT NULL ORDER BY kind <> \
+                       'virtual', kind <> 'table', rowid";
 /// The objects of the tables that match a pattern. sqlite-vec does not declare its numbered shadow
 /// tables.
-const MATCHING: &str = "SELECT name FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' AND tbl_name LIKE ?1 \
-    UNION SELECT s.name FROM pragma_table_list AS v, pragma_table_list AS s \
-    WHERE v.type = 'virtual' AND v.name LIKE ?1 AND instr(s.name, v.name || '_') = 1 \
-    AND (s.type = 'shadow' OR s.name GLOB '*[a-z][0-9][0-9]') \
-    AND NOT EXISTS (SELECT 1 FROM pragma_table_list AS o WHERE o.type = 'virtual' \
-    AND length(o.name) > length(v.name) AND instr(s.name, o.name || '_') = 1)";
+const MATCHING: &str = "SELECT name FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' AND \
+                        tbl_name LIKE ?1 UNION SELECT s.name FROM pragma_table_list AS v, \
+                        pragma_table_list AS s WHERE v.type = 'virtual' AND v.name LIKE ?1 AND \
+                        instr(s.name, v.name || '_') = 1 AND (s.type = 'shadow' OR s.name GLOB \
+                        '*[a-z][0-9][0-9]') AND NOT EXISTS (SELECT 1 FROM pragma_table_list AS o \
+                        WHERE o.type = 'virtual' AND length(o.name) > length(v.name) AND \
+                        instr(s.name, o.name || '_') = 1)";
 /// Whether a table has rowids that no column holds. A primary key without an index is the rowid.
 const HAS_HIDDEN_ROWID: &str = "SELECT 1 FROM pragma_table_list(?1) WHERE NOT wr AND (\
     NOT EXISTS (SELECT 1 FROM pragma_table_xinfo(?1) WHERE pk > 0) \
@@ -135,7 +137,8 @@ impl Dump<'_> {
         let is_hidden = !self.texts(HAS_HIDDEN_ROWID, Some(table))?.is_empty();
         let Some(name) = name.filter(|_| is_hidden) else { return Ok(None) };
         let has_gaps = format!(
-            "SELECT count(*) FROM {} NOT INDEXED HAVING min({name}) <> 1 OR max({name}) <> count(*)",
+            "SELECT count(*) FROM {} NOT INDEXED HAVING min({name}) <> 1 OR max({name}) <> \
+             count(*)",
             quote(table)
         );
         Ok((!self.texts(&has_gaps, None)?.is_empty()).then_some(name))

@@ -47,7 +47,8 @@ pub(crate) fn from_code(code: i32, mut message: String) -> Error {
     let error = match code & 0xff {
         ffi::SQLITE_CONSTRAINT => error(ErrorKind::Constraint),
         _ if code == ffi::SQLITE_BUSY_SNAPSHOT => {
-            let message = "database is locked: a concurrent write has changed what the transaction has read: run it again, or begin it with BEGIN IMMEDIATE";
+            let message = "database is locked: a concurrent write has changed what the \
+                           transaction has read: run it again, or begin it with BEGIN IMMEDIATE";
             Error::new(ErrorCode::Conflict, message)
         }
         ffi::SQLITE_BUSY => error(ErrorKind::Busy).with_advice("another transaction has kept the write lock for too long. Keep transactions short, or allow more time"),
@@ -96,7 +97,8 @@ pub fn write_in_query() -> Error {
 pub(crate) fn too_much_memory() -> Error {
     Error::new(
         ErrorCode::SqlInvalid,
-        "the statement exceeds the memory limit: process fewer or smaller values per statement, and nest fewer views",
+        "the statement exceeds the memory limit: process fewer or smaller values per statement, \
+         and nest fewer views",
     )
 }
 

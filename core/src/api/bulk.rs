@@ -1,4 +1,5 @@
-//! Runs the writes that the leader cannot take as one request: large batches, long lists and VACUUM.
+//! Runs the writes that the leader cannot take as one request: large batches, long lists and
+//! VACUUM.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -20,8 +20,8 @@ pub use quorumlite_vfs::{
 const SAVE_TIME: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Makes the node in the data directory of `places` use them from its next start, unless it has them
-/// among its own already. Returns the node's places. Blocks.
+/// Makes the node in the data directory of `places` use them from its next start, unless it has
+/// them among its own already. Returns the node's places. Blocks.
 ///
 /// # Errors
 /// `Config` (`CONFIG_DATABASES`) if the node is running with other places, or if a file would get a
@@ -48,15 +48,15 @@ pub fn set_places(places: Places) -> Result<Places> {
         env::block_for(RETRY_INTERVAL);
     }
     let message = format!(
-        "the node in {} is running with other databases: stop it first, or give the same --database \
-         options",
+        "the node in {} is running with other databases: stop it first, or give the same \
+         --database options",
         dir.display()
     );
     Err(Error::new(ErrorCode::ConfigDatabases, message))
 }
 
-/// Whether `places` only leave out some that were added and never used. If the node kept those, it would
-/// wait for the other machines to add them.
+/// Whether `places` only leave out some that were added and never used. If the node kept those, it
+/// would wait for the other machines to add them.
 fn is_rollback(stored: &Places, places: &Places) -> Result<bool> {
     let unfinished = markers::new_places(stored.dir())?;
     let kept = places.keys();

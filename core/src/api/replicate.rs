@@ -18,8 +18,9 @@ use crate::{Config, Node};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Opens a node for the SQLite file, folder or pattern `database`, and makes it serve every connection
-/// that this process opens there afterwards, with any library that is built on `libsqlite3-sys`.
+/// Opens a node for the SQLite file, folder or pattern `database`, and makes it serve every
+/// connection that this process opens there afterwards, with any library that is built on
+/// `libsqlite3-sys`.
 ///
 /// ```
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -33,11 +34,11 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// # }
 /// ```
 ///
-/// Under `quorumlite run`, this uses the node of `run`, which provides the cluster and the failover.
-/// Otherwise the node is standalone: [`replicate_with`] takes the options of a cluster.
+/// Under `quorumlite run`, this uses the node of `run`, which provides the cluster and the
+/// failover. Otherwise the node is standalone: [`replicate_with`] takes the options of a cluster.
 ///
-/// The call blocks until the node is ready, and works with or without an async runtime. The node has
-/// its own threads, and stays open until the process ends or [`Node::close`] is called.
+/// The call blocks until the node is ready, and works with or without an async runtime. The node
+/// has its own threads, and stays open until the process ends or [`Node::close`] is called.
 ///
 /// # Errors
 /// As [`replicate_with`].
@@ -47,8 +48,8 @@ pub fn replicate(database: impl AsRef<Path>) -> Result<Node> {
 
 /// As [`replicate`], for several `databases`. `configure` adds options to the node's [`Config`].
 ///
-/// The first of `databases` determines the data directory, as the first `--database` of `quorumlite run`
-/// does. An existing file is adopted.
+/// The first of `databases` determines the data directory, as the first `--database` of
+/// `quorumlite run` does. An existing file is adopted.
 ///
 /// ```no_run
 /// let peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"];
@@ -57,8 +58,8 @@ pub fn replicate(database: impl AsRef<Path>) -> Result<Node> {
 /// ```
 ///
 /// # Errors
-/// `Config` (`CONFIG_DATABASES`) for an unusable path, or one that the `quorumlite run` of this process
-/// does not replicate. Those of [`Node::open`]. Why an existing file could not be adopted.
+/// `Config` (`CONFIG_DATABASES`) for an unusable path, or one that the `quorumlite run` of this
+/// process does not replicate. Those of [`Node::open`]. Why an existing file could not be adopted.
 pub fn replicate_with(
     databases: impl IntoIterator<Item = impl AsRef<Path>>,
     configure: impl FnOnce(Config) -> Config,

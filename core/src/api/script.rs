@@ -1,5 +1,5 @@
-//! Runs a script statement by statement, on a connection of its own. Statements outside the script's own
-//! BEGIN and COMMIT form one transaction.
+//! Runs a script statement by statement, on a connection of its own. Statements outside the
+//! script's own BEGIN and COMMIT form one transaction.
 
 use std::io::Read;
 use std::time::Duration;
@@ -24,7 +24,8 @@ use crate::options::WriteOptions;
 
 /// The default timeout of each statement.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The bytes of SQL that are read at a time. A shorter script never holds the write lock while it is read.
+/// The bytes of SQL that are read at a time. A shorter script never holds the write lock while it
+/// is read.
 const PART_BYTES: usize = 8 << 20;
 /// They do not affect the content, and SQLite refuses them within a transaction.
 const STORAGE_PRAGMAS: [&str; 4] = ["journal_mode", "synchronous", "temp_store", "wal_checkpoint"];

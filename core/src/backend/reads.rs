@@ -54,7 +54,8 @@ impl Backend {
         }
     }
 
-    /// Makes later reads at `session` include the log index `index`, which a connection has reached.
+    /// Makes later reads at `session` include the log index `index`, which a connection has
+    /// reached.
     pub(crate) fn advance_to(&self, mut index: u64) {
         // After a crash, the files of a device are ahead of its index until it connects again.
         // The node itself records the index of each write.

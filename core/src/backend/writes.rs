@@ -41,8 +41,8 @@ impl Backend {
         })
     }
 
-    /// Whether `statements` only create objects that exist. Applications run those at every start, and a
-    /// dial-out replica may be offline or lack the right to change the schema.
+    /// Whether `statements` only create objects that exist. Applications run those at every start,
+    /// and a dial-out replica may be offline or lack the right to change the schema.
     async fn are_no_ops(&self, statements: &[Statement]) -> bool {
         let creates =
             |statement: &Statement| first_keyword(&statement.sql).eq_ignore_ascii_case("CREATE");

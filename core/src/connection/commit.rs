@@ -10,8 +10,8 @@ use super::record::Record;
 use super::state::{SET_ROWID, State};
 
 impl State {
-    /// Returns the log index of the commit, or of the snapshot if nothing was written. The transaction
-    /// ends, unless the error is that of a deferred foreign key.
+    /// Returns the log index of the commit, or of the snapshot if nothing was written. The
+    /// transaction ends, unless the error is that of a deferred foreign key.
     pub(crate) fn commit(&mut self, limits: &Limits) -> Result<u64> {
         if self.connection()?.violates_deferred() {
             self.connection()?.native().settle().inspect_err(|_| _ = self.roll_back())?;
@@ -23,8 +23,9 @@ impl State {
             && record.is_some_and(|record| record.has_writes && record.needs_connection)
         {
             _ = self.roll_back();
-            let message = "the leader runs the transactions of a device with a token, so one that writes cannot \
-                           combine temporary and replicated tables. Nothing was applied: use WITH or parameters";
+            let message = "the leader runs the transactions of a device with a token, so one that \
+                           writes cannot combine temporary and replicated tables. Nothing was \
+                           applied: use WITH or parameters";
             return Err(Error::new(ErrorCode::ForbiddenStatement, message));
         } else if record
             .is_some_and(|record| record.has_writes && (record.needs_connection || has_extensions))
@@ -59,7 +60,8 @@ impl State {
     }
 
     fn commit_pages(&mut self) -> Result<u64> {
-        // With a request ID, a client learns the outcome even if the next owner cannot find it in its log.
+        // With a request ID, a client learns the outcome even if the next owner cannot find it in
+        // its log.
         let request = self.node.begin_request();
         let key = self.key;
         let receipt =
@@ -82,7 +84,8 @@ impl State {
                 let node = self.node.clone();
                 let deadline = self.node.deadline(self.options.timeout);
                 self.wait(async move { node.resolve(&request, deadline).await })?.ok_or_else(|| {
-                    let message = "the process that owned the node has stopped during the commit, and nothing was applied: run the transaction again";
+                    let message = "the process that owned the node has stopped during the commit, \
+                                   and nothing was applied: run the transaction again";
                     Error::new(ErrorCode::Conflict, message)
                 })
             }

@@ -1,8 +1,8 @@
 //! [`SharedConnection`]: the SQLite connection behind a session, a transaction or a stream. It is in the
 //! caller's process, whether or not that owns the node.
 //!
-//! Each call runs on a thread that may block ([`state`]). A transaction either holds the write lock and
-//! commits its pages, or is optimistic and sends its [`record`] to the leader ([`commit`]).
+//! Each call runs on a thread that may block ([`state`]). A transaction either holds the write lock
+//! and commits its pages, or is optimistic and sends its [`record`] to the leader ([`commit`]).
 
 mod commit;
 mod options;
@@ -111,7 +111,8 @@ impl SharedConnection {
         let result = env::blocking(move || {
             let _permit = state.keep_permit(permit);
             let result = work(&mut state, &limits);
-            // Nobody receives this result, so the next call must report that the transaction has ended.
+            // Nobody receives this result, so the next call must report that the transaction has
+            // ended.
             if was_running
                 && result.is_err()
                 && state.transaction().is_none()
@@ -153,7 +154,8 @@ impl Inner {
 
 impl Drop for Abandon {
     fn drop(&mut self) {
-        let message = "a statement of the transaction was cancelled while it ran, which rolled it back: begin another one";
+        let message = "a statement of the transaction was cancelled while it ran, which rolled it \
+                       back: begin another one";
         if let Some(cancel) = &self.0 {
             cancel.fail(Error::new(ErrorCode::Cancelled, message));
         }

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use quorumlite_base::consistency::Consistency;
 
-/// When a transaction takes the write lock: never unless it grows large ([`TransactionMode::Optimistic`]), at
-/// its first write ([`TransactionMode::Deferred`]) or at its first statement ([`TransactionMode::Immediate`]).
+/// When a transaction takes the write lock: never unless it grows large
+/// ([`TransactionMode::Optimistic`]), at its first write ([`TransactionMode::Deferred`]) or at its
+/// first statement ([`TransactionMode::Immediate`]).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TransactionMode {
     /// Blocks no other writer. The commit fails if a concurrent write changed what it read. A
@@ -43,13 +44,13 @@ pub struct TransactionOptions {
     pub mode: TransactionMode,
     /// The deadline of each call.
     pub timeout: Option<Duration>,
-    /// The longest pause between statements before the transaction can lose its snapshot or the write
-    /// lock; 5 s by default.
+    /// The longest pause between statements before the transaction can lose its snapshot or the
+    /// write lock; 5 s by default.
     pub idle_timeout: Duration,
     /// The time limit, counted from the first statement; 60 s by default.
     pub total_timeout: Duration,
-    /// An idempotency key, as for a single write. If it has already committed, the first statement or
-    /// the commit fails with `ALREADY_COMMITTED`.
+    /// An idempotency key, as for a single write. If it has already committed, the first statement
+    /// or the commit fails with `ALREADY_COMMITTED`.
     ///
     /// So after a `Timeout` or restart, repeat the transaction with the same key: it either commits
     /// now, or that error gives the earlier commit's [index](crate::Error::index).

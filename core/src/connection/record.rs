@@ -1,7 +1,7 @@
 //! [`Record`]: the statements of a transaction that runs without the write lock.
 //!
-//! Its writes stay private to its connection. They take effect when the statements run again with the
-//! same results: on the leader, or here once the transaction has taken the lock.
+//! Its writes stay private to its connection. They take effect when the statements run again with
+//! the same results: on the leader, or here once the transaction has taken the lock.
 
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -66,8 +66,8 @@ impl Record {
         let may_be_no_op = access.writes_main() && access.tables.is_empty();
         let existing = may_be_no_op.then(|| connection.find_existing(&statement, limits));
         let is_no_op = match existing.flatten() {
-            // The object may have been dropped since the snapshot, which only the leader can tell. But a
-            // device starts offline, and may not change the schema.
+            // The object may have been dropped since the snapshot, which only the leader can tell.
+            // But a device starts offline, and may not change the schema.
             Some(Schema::Stored) => self.is_on_device,
             Some(Schema::Temporary) => true,
             None => false,
@@ -109,8 +109,8 @@ impl Record {
         };
         let result =
             outcome.map(|outcome| TransactionResult::new(outcome, is_local || access.is_read_only));
-        // A failed write counts too. Under FAIL it keeps its earlier rows, and SQLite has no counter
-        // that includes those of its triggers.
+        // A failed write counts too. Under FAIL it keeps its earlier rows, and SQLite has no
+        // counter that includes those of its triggers.
         if access.writes_main() && !is_local {
             self.has_writes = true;
             self.may_set_rowid |= result.is_ok() || connection.counters().0 != old_rowid;
@@ -137,7 +137,8 @@ impl Record {
         });
     }
 
-    /// Follows a statement about a savepoint. Conditions that are rolled back must not be checked again.
+    /// Follows a statement about a savepoint. Conditions that are rolled back must not be checked
+    /// again.
     pub(super) fn note(&mut self, control: &Control) {
         let find = |name: &String| self.savepoints.iter().rposition(|(its, _)| its == name);
         match control {

@@ -9,9 +9,9 @@ use quorumlite_sqlite::{Observed, Outcome};
 
 /// The result of one statement in a transaction or a session.
 ///
-/// With the write lock its counters are final. In an optimistic transaction they are provisional until
-/// the commit, and reading one makes the commit fail with a conflict if the value changes. So concurrent
-/// inserts do not conflict if they read their rowids only after the commit.
+/// With the write lock its counters are final. In an optimistic transaction they are provisional
+/// until the commit, and reading one makes the commit fail with a conflict if the value changes. So
+/// concurrent inserts do not conflict if they read their rowids only after the commit.
 ///
 /// Values read during the commit are not validated. If the commit's outcome is unknown, they stay
 /// provisional.
@@ -69,14 +69,14 @@ impl TransactionResult {
         self.counts.read(&self.counts.is_read.0).0
     }
 
-    /// The rowid of the last row that the statement inserted, or 0. Using `last_insert_rowid()` in SQL
-    /// instead avoids conflicts.
+    /// The rowid of the last row that the statement inserted, or 0. Using `last_insert_rowid()` in
+    /// SQL instead avoids conflicts.
     pub fn last_insert_rowid(&self) -> i64 {
         self.counts.read(&self.counts.is_read.1).1
     }
 
-    /// The rows of a query or a RETURNING clause. They have to be the same when the transaction commits,
-    /// whether you read them or not.
+    /// The rows of a query or a RETURNING clause. They have to be the same when the transaction
+    /// commits, whether you read them or not.
     pub fn rows(&self) -> &Rows {
         &self.rows
     }

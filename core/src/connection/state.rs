@@ -30,7 +30,8 @@ pub(super) const SET_ROWID: &str = "SELECT quorumlite_set_rowid(?)";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Many transactions, on a connection of its own. It replaces text that is not UTF-8 if it `is_lossy`.
+    /// Many transactions, on a connection of its own. It replaces text that is not UTF-8 if it
+    /// `is_lossy`.
     Session { scope: Scope, settings: ConnectionSettings, is_lossy: bool },
     /// One transaction, on a connection from the pool.
     Transaction,
@@ -251,7 +252,8 @@ impl State {
         result.ok().and_then(Result::ok).unwrap_or_else(|| Err(Error::closed()))
     }
 
-    /// Waits until the files have what a snapshot at `consistency`, or the usual level, must include.
+    /// Waits until the files have what a snapshot at `consistency`, or the usual level, must
+    /// include.
     pub(crate) fn catch_up(&self, consistency: Option<Consistency>, limits: &Limits) -> Result<()> {
         let consistency = consistency.or(self.options.consistency);
         let cancel = Some(limits.cancel.clone());
@@ -277,7 +279,8 @@ impl State {
         // A session's deferred transaction is SQLite's own.
         let is_recorded = !is_read_only
             && (mode == TransactionMode::Optimistic || !is_immediate && !self.is_session());
-        // The write lock alone does not prove that the replica is current: a new leader may grant it too.
+        // The write lock alone does not prove that the replica is current: a new leader may grant
+        // it too.
         if is_immediate || self.key.is_some() {
             self.catch_up(None, limits)?;
         }
@@ -373,7 +376,8 @@ impl State {
         self.run_into(statement, limits, None)
     }
 
-    /// As [`State::run`]. The rows of a large result come from the stream instead, and wait in a file.
+    /// As [`State::run`]. The rows of a large result come from the stream instead, and wait in a
+    /// file.
     pub(crate) fn run_streaming(
         &mut self,
         statement: Statement,
@@ -493,7 +497,8 @@ impl State {
         self.node.advance_to(index);
     }
 
-    /// Continues a recorded transaction with the write lock, on the newest state. A failure ends it.
+    /// Continues a recorded transaction with the write lock, on the newest state. A failure ends
+    /// it.
     pub(crate) fn lock(&mut self, limits: &Limits) -> Result<()> {
         let has_token = self.has_token();
         let Some(record) =

@@ -61,7 +61,8 @@ impl State {
             _ if has_lock => (
                 ErrorCode::BusyWriteLockLost,
                 format!(
-                    "the transaction lost the write lock, and nothing was applied: it {what}. Roll it back and run it again"
+                    "the transaction lost the write lock, and nothing was applied: it {what}. \
+                     Roll it back and run it again"
                 ),
             ),
             Purpose::Stream => (
@@ -73,7 +74,8 @@ impl State {
             _ => (
                 ErrorCode::BusyTransactionTime,
                 format!(
-                    "the transaction {what}, so its snapshot was released to allow WAL checkpoints: commit the work so far, or run it again and keep it short"
+                    "the transaction {what}, so its snapshot was released to allow WAL \
+                     checkpoints: commit the work so far, or run it again and keep it short"
                 ),
             ),
         };

@@ -1,8 +1,8 @@
 //! [`WriteQueues`]: writes whose callers do not wait. While one group is in flight the next
 //! accumulates, so hundreds share one log entry and one round trip.
 //!
-//! A database's groups are sent one at a time to preserve call order. An unanswered group is resent with the
-//! same request IDs.
+//! A database's groups are sent one at a time to preserve call order. An unanswered group is resent
+//! with the same request IDs.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -78,7 +78,8 @@ impl fmt::Debug for QueuedWrite {
     }
 }
 
-/// The queues of one handle. Each database has its own, so that a locked one does not delay the others.
+/// The queues of one handle. Each database has its own, so that a locked one does not delay the
+/// others.
 #[derive(Default)]
 pub(crate) struct WriteQueues {
     all: PerDatabase<WriteQueue>,
@@ -346,7 +347,8 @@ impl WriteQueue {
         self.settled.send_replace(state.sent.or(first).unwrap_or(state.next_number));
     }
 
-    /// Waits a limited time for the admitted writes. Returns how many are unsent then, and how many in flight.
+    /// Waits a limited time for the admitted writes. Returns how many are unsent then, and how many
+    /// in flight.
     async fn close(&self) -> (usize, usize) {
         let upto = {
             let mut state = self.state.lock();
@@ -423,8 +425,8 @@ fn lost(unsent: usize, sent: usize) -> Error {
     Error::new(
         ErrorCode::TimeoutMaybeApplied,
         format!(
-            "the node is closed, but not all enqueued writes were written in time: {unsent} were not sent, and \
-             {sent} were in flight and may be applied"
+            "the node is closed, but not all enqueued writes were written in time: {unsent} were \
+             not sent, and {sent} were in flight and may be applied"
         ),
     )
 }

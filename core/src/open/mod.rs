@@ -207,8 +207,8 @@ fn not_supervised(config: &Config) -> Error {
 }
 
 fn other_user() -> Error {
-    let message = "this process cannot take over the node from a different user, who would lose access to \
-         its socket and files: run it as that user";
+    let message = "this process cannot take over the node from a different user, who would lose \
+                   access to its socket and files: run it as that user";
     Error::new(ErrorCode::ConfigPermission, message)
 }
 

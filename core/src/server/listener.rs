@@ -11,8 +11,8 @@ use super::connection::Server;
 use crate::ipc::protocol::{Owner, SOCKET};
 use crate::local::LocalNode;
 
-/// Serves clients, if enabled, until `core` shuts down. Their handles derive from `node`, which must
-/// not keep the node open. Failures are only logged.
+/// Serves clients, if enabled, until `core` shuts down. Their handles derive from `node`, which
+/// must not keep the node open. Failures are only logged.
 pub(crate) fn start(core: &ClusterCore, config: &Config, node: LocalNode, owner: Owner) {
     let dir = config.dir().to_owned();
     if TemporaryFolder::contains(&dir) {

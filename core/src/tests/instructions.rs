@@ -1,5 +1,5 @@
-//! The work whose instructions `tests/benchmarks/instructions.py` counts under callgrind. It is here
-//! because the program of these tests is built anyway.
+//! The work whose instructions `tests/benchmarks/instructions.py` counts under callgrind. It is
+//! here because the program of these tests is built anyway.
 
 use std::hint::black_box;
 

@@ -102,7 +102,8 @@ async fn indirect_dependencies_are_tracked() {
 async fn a_query_runs_only_after_writes_to_its_tables() {
     let node = in_memory().await;
     let other = started(&node, "SELECT count(*) FROM b").await;
-    // The node learns at the first commit which table each page belongs to, and reports all of them.
+    // The node learns at the first commit which table each page belongs to, and reports all of
+    // them.
     node.execute("INSERT INTO b VALUES (9)", ()).await.unwrap();
     assert_eq!(next_integer(&other).await, 2);
     // Every run of this query has a new result.

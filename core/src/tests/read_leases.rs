@@ -88,8 +88,8 @@ async fn a_member_without_the_option_always_asks_the_leader() {
     leader.close().await.unwrap();
 }
 
-/// Runs `write` on each node while a follower that holds a lease applies nothing. Once the write has
-/// returned, that follower must not answer from its old data.
+/// Runs `write` on each node while a follower that holds a lease applies nothing. Once the write
+/// has returned, that follower must not answer from its old data.
 async fn check_write(write: impl AsyncFn(&Node)) {
     for writer in 0..3 {
         let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! Strict serializability depends on comparing results at commit. The checker must find a violation if
-//! that is disabled.
+//! Strict serializability depends on comparing results at commit. The checker must find a violation
+//! if that is disabled.
 
 #[path = "../../tests/support/serializable.rs"]
 #[allow(dead_code, clippy::disallowed_methods)]

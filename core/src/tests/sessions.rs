@@ -15,7 +15,8 @@ async fn script_reads_before_a_write_bypass_the_log() {
     // Raft's log metrics may lag behind a write's result.
     let before = node.status().unwrap().applied_index;
     // More rows than a result may hold, and SQL that only reads may use.
-    let many = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 70000) SELECT zeroblob(1000) FROM n";
+    let many = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 70000) SELECT \
+                zeroblob(1000) FROM n";
     let script =
         format!("SELECT * FROM t; {many}; EXPLAIN SELECT * FROM t; SELECT sqlite_version();");
     let summary = run(&script).await.unwrap();

@@ -22,8 +22,8 @@ pub struct Checked {
     pub catalog: Catalog,
 }
 
-/// Checks all pages and rows in the data directory `dir`, which the caller has locked. The data is not
-/// changed, but SQLite may roll back a transaction that a crash has interrupted.
+/// Checks all pages and rows in the data directory `dir`, which the caller has locked. The data is
+/// not changed, but SQLite may roll back a transaction that a crash has interrupted.
 ///
 /// # Errors
 /// `CORRUPTION_DATABASE`, `FORMAT_TOO_NEW`; disk errors.

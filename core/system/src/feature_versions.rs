@@ -48,8 +48,9 @@ impl FeatureVersions {
             return Err(Error::new(
                 ErrorCode::FormatTooNew,
                 format!(
-                    "the cluster has been raised to feature version {feature_version}, but this version of \
-                     quorumlite supports {oldest} to {newest}: upgrade this node to match the other members"
+                    "the cluster has been raised to feature version {feature_version}, but this \
+                     version of quorumlite supports {oldest} to {newest}: upgrade this node to \
+                     match the other members"
                 ),
             ));
         }
@@ -57,9 +58,10 @@ impl FeatureVersions {
             return Err(Error::new(
                 ErrorCode::FormatTooOld,
                 format!(
-                    "the data is at feature version {feature_version}, but this version of quorumlite \
-                     supports {oldest} to {newest}: first run all members on an older version that \
-                     also supports {oldest}, until status() shows the raised feature version"
+                    "the data is at feature version {feature_version}, but this version of \
+                     quorumlite supports {oldest} to {newest}: first run all members on an older \
+                     version that also supports {oldest}, until status() shows the raised feature \
+                     version"
                 ),
             ));
         }

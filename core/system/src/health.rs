@@ -1,6 +1,7 @@
 //! [`Health`]: recoverable conditions of this replica, during which Raft keeps running.
 //!
-//! A full disk or a damaged system database pauses applying, and never becomes the result of a request.
+//! A full disk or a damaged system database pauses applying, and never becomes the result of a
+//! request.
 
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::error::{Error, ErrorCode, Result};
@@ -13,8 +14,8 @@ pub struct Condition {
     pub full_at: Option<u64>,
     /// The evidence that the system database is damaged. It is quarantined until it is repaired.
     pub damage: Option<String>,
-    /// New log entries were refused for lack of disk space: the applied index then, and their size in
-    /// bytes. The entries that the log already has are still applied.
+    /// New log entries were refused for lack of disk space: the applied index then, and their size
+    /// in bytes. The entries that the log already has are still applied.
     pub refused_append: Option<(u64, u64)>,
 }
 

@@ -1,6 +1,7 @@
 //! [`KeyQuota`]: keeps one device from filling the table of idempotency keys, which all writers share.
 //!
-//! Only the leader consults it, before it appends. So it need not be stored, or be equal on all replicas.
+//! Only the leader consults it, before it appends. So it need not be stored, or be equal on all
+//! replicas.
 
 use std::collections::BTreeMap;
 

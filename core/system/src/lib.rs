@@ -1,14 +1,15 @@
-//! The **system database**: all replicated state but the pages of the application's databases. It has
-//! the position in the log, the catalog of those databases, request IDs, idempotency keys, outboxes,
-//! locks, tokens and feeds. Only typed log entries change it, and it runs no SQL of the application.
+//! The **system database**: all replicated state but the pages of the application's databases. It
+//! has the position in the log, the catalog of those databases, request IDs, idempotency keys,
+//! outboxes, locks, tokens and feeds. Only typed log entries change it, and it runs no SQL of the
+//! application.
 //!
 //! ```text
 //! entry ─> Writer ─> state in memory ─> changed rows ─ flush ─> an SQLite file with page checksums
 //! ```
 //!
-//! Applying an entry writes nothing to disk. A flush stores the changed rows and the position in one
-//! transaction, and the log replays what came after the last one. The file is therefore a consistent
-//! [`Image`] between two flushes.
+//! Applying an entry writes nothing to disk. A flush stores the changed rows and the position in
+//! one transaction, and the log replays what came after the last one. The file is therefore a
+//! consistent [`Image`] between two flushes.
 //!
 //! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]

@@ -19,8 +19,8 @@ pub enum Lookup {
     Fails(Error),
     /// It must not run, and nothing is recorded. The answer has a log index.
     Answered(CommandResult),
-    /// An earlier request of this commit has its ID, key or place in an outbox. The answer depends on
-    /// the outcome of that one.
+    /// An earlier request of this commit has its ID, key or place in an outbox. The answer depends
+    /// on the outcome of that one.
     Repeated,
 }
 

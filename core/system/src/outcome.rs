@@ -65,7 +65,8 @@ pub(crate) fn done(index: u64, rows: Rows) -> Vec<ExecuteResult> {
 /// The error for a write that was applied at `index` but whose results were dropped.
 pub fn result_dropped(index: u64) -> Error {
     let message = format!(
-        "the write was applied at index {index}, but its result was too large to keep: query the rows"
+        "the write was applied at index {index}, but its result was too large to keep: query the \
+         rows"
     );
     Error::new(ErrorCode::ResultDropped, message).with_index(index)
 }

@@ -28,8 +28,8 @@ impl View {
         Applied::from_stored(self.applied.clone().unwrap_or_default())
     }
 
-    /// Writes a system database with only this content to `path`, for `Writer::install`. `patterns` become
-    /// its `Database::view_patterns`. Blocks.
+    /// Writes a system database with only this content to `path`, for `Writer::install`. `patterns`
+    /// become its `Database::view_patterns`. Blocks.
     ///
     /// # Errors
     /// `FORMAT_TOO_NEW`; disk errors.

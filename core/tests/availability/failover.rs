@@ -1,8 +1,8 @@
 //! Failover time when the leader is killed, closed or suspended. Three processes each run one node
 //! and write continuously.
 //!
-//! Each of them runs [`child_node`]. The bounds here are generous, since other machines are slow and loaded;
-//! `make long-test-failover` repeats everything often, and prints what was measured.
+//! Each of them runs [`child_node`]. The bounds here are generous, since other machines are slow
+//! and loaded; `make long-test-failover` repeats everything often, and prints what was measured.
 
 #![cfg(unix)]
 

@@ -1,7 +1,8 @@
 //! Three processes commit transactions continuously, while one of them is slow or hangs.
 //!
-//! The bounds here are generous, since other machines are slow and loaded. `make long-test-slow-member`
-//! measures for longer, prints the results and applies the documented bounds.
+//! The bounds here are generous, since other machines are slow and loaded.
+//! `make long-test-slow-member` measures for longer, prints the results and applies the documented
+//! bounds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -155,9 +156,9 @@ impl Cluster {
         (total() - before) as f64
     }
 
-    /// Checks that `sound` report the third member, and then have their rate again. A frozen file system also
-    /// blocks the threads that write to shared memory, so that member may seem behind or unreachable, and
-    /// may keep the write lock until its lease ends.
+    /// Checks that `sound` report the third member, and then have their rate again. A frozen file
+    /// system also blocks the threads that write to shared memory, so that member may seem behind
+    /// or unreachable, and may keep the write lock until its lease ends.
     fn check_sound(&mut self, what: &str, sound: [usize; 2], before: f64, third: &str) {
         let began = Instant::now();
         self.wait_for_problem(sound, third);

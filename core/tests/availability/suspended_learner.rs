@@ -1,5 +1,6 @@
-//! A learner is suspended for longer than any timeout, like a mobile app in the background. The other nodes
-//! are unaffected. On resuming, it catches up from the log or a snapshot without being reopened.
+//! A learner is suspended for longer than any timeout, like a mobile app in the background. The
+//! other nodes are unaffected. On resuming, it catches up from the log or a snapshot without being
+//! reopened.
 //!
 //! The learner is this executable running [`child_node`], which reads commands from standard input.
 //! `QUORUMLITE_SUSPEND_SECONDS` sets the length of the suspension.
@@ -327,9 +328,9 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
     let equal = equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
     assert_eq!(learner.ask("hash"), format!("{} {}", equal.index, equal.hash));
     println!(
-        "{name}: suspended for {was_away:.1?}, {missed} entries missed; all of them read {caught_up:.2?} \
-         after it went on; {acknowledged} writes of the others, none failed, the longest took \
-         {longest:.0?}; {by_learner} of its own, {unknown} unknown; led: {led:?}"
+        "{name}: suspended for {was_away:.1?}, {missed} entries missed; all of them read \
+         {caught_up:.2?} after it went on; {acknowledged} writes of the others, none failed, the \
+         longest took {longest:.0?}; {by_learner} of its own, {unknown} unknown; led: {led:?}"
     );
     learner.close();
     cluster.close().await;

@@ -1,6 +1,7 @@
 //! Transactions on all nodes stay serializable while leaders are killed and suspended.
 //!
-//! Three processes run [`child_node`]. Each caller saves its observations to a file before committing.
+//! Three processes run [`child_node`]. Each caller saves its observations to a file before
+//! committing.
 
 use std::fs::File;
 use std::io::Write as _;

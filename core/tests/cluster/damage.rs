@@ -1,4 +1,5 @@
-//! Damaged files are found by their checksums, give no wrong answer, and are repaired from another node.
+//! Damaged files are found by their checksums, give no wrong answer, and are repaired from another
+//! node.
 
 use std::fs;
 use std::path::Path;
@@ -54,7 +55,8 @@ async fn damage(cluster: &mut Cluster, i: usize, file: &str) {
     cluster.nodes[i] = cluster.open(i).await.unwrap();
 }
 
-/// Checks that each node has the sentinel and `writes` rows in `seen`, and that its files are sound.
+/// Checks that each node has the sentinel and `writes` rows in `seen`, and that its files are
+/// sound.
 async fn finish(cluster: Cluster, writes: i64) {
     for node in &cluster.nodes {
         let seen =

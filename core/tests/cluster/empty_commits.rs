@@ -1,4 +1,5 @@
-//! A write transaction that changes no page returns only if what it saw is current and acknowledged.
+//! A write transaction that changes no page returns only if what it saw is current and
+//! acknowledged.
 
 use std::time::Duration;
 

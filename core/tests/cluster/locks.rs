@@ -247,7 +247,8 @@ async fn locks_are_not_database_content_and_survive_a_load() {
     node.close().await.expect("it closes");
 }
 
-/// Makes `dir` the directory of a node that has crashed with these locks, and a clock this far ahead.
+/// Makes `dir` the directory of a node that has crashed with these locks, and a clock this far
+/// ahead.
 async fn crash_with(dir: &Path, locks: &[(&str, Duration)], ahead_us: i64) {
     let running = tempfile::tempdir().expect("a directory");
     let config = Config::new(running.path()).socket(false).pretended_clock_us(ahead_us);

@@ -1,5 +1,5 @@
-//! The write lock passes on before a commit is decided. The next holder must learn nothing from one that
-//! fails, and must not fail because of its limits or its deadline.
+//! The write lock passes on before a commit is decided. The next holder must learn nothing from one
+//! that fails, and must not fail because of its limits or its deadline.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -71,8 +71,8 @@ async fn queued_writes_arrive_once_and_in_order_while_leadership_moves() {
     stop.send_replace(true);
     for (writer, task) in (0i64..).zip(writers) {
         let written = task.await.unwrap();
-        let sql = "SELECT count(*) FROM (SELECT number, row_number() OVER (ORDER BY id) AS place FROM t \
-                   WHERE writer = ?) WHERE number = place";
+        let sql = "SELECT count(*) FROM (SELECT number, row_number() OVER (ORDER BY id) AS place \
+                   FROM t WHERE writer = ?) WHERE number = place";
         let in_order = nodes[0].query_with(
             quorumlite::Statement::new(sql, params![writer]),
             quorumlite::ReadOptions {

@@ -21,7 +21,8 @@ struct CrashState {
     state: String,
 }
 
-/// The crash states of the recording: before each directory change, before each sync, and at the end.
+/// The crash states of the recording: before each directory change, before each sync, and at the
+/// end.
 fn crash_states(watch: Watch, dir: &Path) -> impl Iterator<Item = CrashState> + use<> {
     let (begin, ops) = watch.recorded();
     drop(watch);

@@ -1,9 +1,10 @@
 //! Cuts the power of three nodes together at each sync point of a workload with joins, a snapshot
 //! transfer, the promotion of two members at once, a log purge, a restart and a member removal.
 //!
-//! At each point every directory is made a cluster of its own (`recover_lost_quorum`) and opened: an
-//! acknowledged row must be on as many of them as a majority needs. At some of the points (all with
-//! `QUORUMLITE_FAULT_ROUNDS`) the cluster itself is started again, which takes an election each.
+//! At each point every directory is made a cluster of its own (`recover_lost_quorum`) and opened:
+//! an acknowledged row must be on as many of them as a majority needs. At some of the points (all
+//! with `QUORUMLITE_FAULT_ROUNDS`) the cluster itself is started again, which takes an election
+//! each.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -85,8 +86,9 @@ fn begun(root: &Path) -> Vec<usize> {
 }
 
 /// A node applies a committed entry without waiting for its own log to sync it. After a power cut,
-/// its file can then have content that this log does not know, until the cluster repairs it. A majority
-/// has that entry, so another directory has a longer log, and this one does not count as a copy.
+/// its file can then have content that this log does not know, until the cluster repairs it. A
+/// majority has that entry, so another directory has a longer log, and this one does not count as a
+/// copy.
 fn may_be_ahead_of_its_log(report: &CheckReport, longest_log: u64) -> bool {
     let mut errors = report.findings.iter().filter(|finding| finding.severity == Severity::Error);
     !report.ok

@@ -63,7 +63,8 @@ pub fn may_be_silent(fault: Fault, doing: &str, path: &Path) -> bool {
     // The last log writes record the commit index and the clean close, which recovery does not
     // need. Acknowledged writes are already synced, and others get their own error.
     let end_of_log = doing == CLOSING && path.starts_with("log");
-    // The log has all that the pages need, so the node opens their files again and repeats the work.
+    // The log has all that the pages need, so the node opens their files again and repeats the
+    // work.
     let pages = path.starts_with("databases")
         || path.to_string_lossy().starts_with(MAIN)
         || path == Path::new("") && (doing == CLOSING || !matches!(fault, Fault::Sync(_)));

@@ -1,4 +1,5 @@
-//! Crash-point testing: power cuts, I/O errors and full disks at every point where they could matter.
+//! Crash-point testing: power cuts, I/O errors and full disks at every point where they could
+//! matter.
 //!
 //! A workload runs on real nodes while `core/sim/disk` records their disk operations. Before and
 //! after each sync, the test reconstructs what a power cut could leave: no unsynced data, a torn

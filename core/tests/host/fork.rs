@@ -84,7 +84,8 @@ fn a_child_keeps_neither_the_port_nor_the_connections() {
         let nodes = [0, 1].map(|i| runtime.block_on(Node::open(config(i))).unwrap());
         runtime.block_on(nodes[1].execute("CREATE TABLE t(a)", ())).unwrap();
         let child = Child::run(sleep_for_ever);
-        // Only SQLite's unlocked files may stay open. Poll, since `fork` returns before the child closes the rest.
+        // Only SQLite's unlocked files may stay open. Poll, since `fork` returns before the child
+        // closes the rest.
         eventually_sync("the child lets go", || {
             let kept = fs::read_dir(format!("/proc/{}/fd", child.0)).unwrap();
             let kept = kept.flatten().filter_map(|fd| fs::read_link(fd.path()).ok());
@@ -115,7 +116,8 @@ fn the_child_of_a_killed_process_does_not_keep_the_directory() {
         let parent = Child::run(|| {
             let runtime = quorumlite::host::runtime().expect("a runtime");
             let _node = runtime.block_on(Node::open(config.clone())).expect("a node");
-            // The child writes the note, since `fork` returns in the parent before the child closes its descriptors.
+            // The child writes the note, since `fork` returns in the parent before the child closes
+            // its descriptors.
             let _child = Child::run(|| {
                 fs::write(dir.path().join("new"), std::process::id().to_string()).expect("a note");
                 fs::rename(dir.path().join("new"), &note).expect("a note");

@@ -129,7 +129,8 @@ async fn memory_and_descriptors_do_not_leak() {
     node.close().await.expect("it closes");
 }
 
-/// Windows cannot delete a file that is open or mapped, and most languages free a closed handle only later.
+/// Windows cannot delete a file that is open or mapped, and most languages free a closed handle
+/// only later.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_closed_node_holds_no_file_while_its_handles_live() {
     for is_client in [false, true] {
@@ -153,7 +154,8 @@ async fn a_closed_node_holds_no_file_while_its_handles_live() {
     }
 }
 
-/// Their callers are aborted during or between statements. They must not leak memory or block checkpoints or writes.
+/// Their callers are aborted during or between statements. They must not leak memory or block
+/// checkpoints or writes.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn abandoned_transactions_leave_nothing_behind() {

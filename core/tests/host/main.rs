@@ -1,5 +1,6 @@
-//! A node's resource use, and its behavior when the host process closes descriptors, changes directory, moves
-//! files, blocks signals, forks or reaches resource limits. Each test runs in its own process.
+//! A node's resource use, and its behavior when the host process closes descriptors, changes
+//! directory, moves files, blocks signals, forks or reaches resource limits. Each test runs in its
+//! own process.
 
 #![cfg(unix)]
 

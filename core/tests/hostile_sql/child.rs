@@ -1,7 +1,7 @@
 //! The process that runs the statements: it may crash, and then the parent knows which one did it.
 //!
-//! It is this executable running [`child_nodes`], a server and a device that read commands from standard
-//! input. The device is reopened periodically.
+//! It is this executable running [`child_nodes`], a server and a device that read commands from
+//! standard input. The device is reopened periodically.
 
 use std::io::{BufRead, Write};
 use std::path::Path;

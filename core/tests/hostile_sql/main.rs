@@ -1,5 +1,5 @@
-//! Sends generated and mutated SQL from the application, over HTTP and from a device with a token. Each call
-//! must end within its timeout, and the node must neither crash nor stop.
+//! Sends generated and mutated SQL from the application, over HTTP and from a device with a token.
+//! Each call must end within its timeout, and the node must neither crash nor stop.
 //!
 //! The nodes run in a child process. After a failure, the calls are replayed in fresh directories
 //! and reduced to a minimal sequence.

@@ -314,7 +314,11 @@ fn chains(random: &mut Random) -> Vec<Call> {
             sql.push(format!("INSERT INTO self VALUES ({})", 30 * n));
         }
         4 => {
-            sql.push("CREATE TABLE IF NOT EXISTS tree(id INTEGER PRIMARY KEY, up REFERENCES tree(id) ON DELETE CASCADE)".into());
+            sql.push(
+                "CREATE TABLE IF NOT EXISTS tree(id INTEGER PRIMARY KEY, up REFERENCES \
+                      tree(id) ON DELETE CASCADE)"
+                    .into(),
+            );
             sql.push(format!(
                 "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {}) \
                  INSERT OR IGNORE INTO tree SELECT i, nullif(i - 1, 0) FROM n",

@@ -21,49 +21,60 @@ pub const SCHEMA: &[&str] = &[
 
 /// One statement of each kind, as material for splicing.
 const OWN: &[&str] = &[
-    "SELECT DISTINCT a.x, b.y AS \"y y\", count(*) FILTER (WHERE b.id > 1) FROM a LEFT JOIN b ON a.x = b.id \
-     WHERE a.y BETWEEN 1 AND 3 OR a.x LIKE 'o%' ESCAPE '!' GROUP BY a.x HAVING count(*) > 0 \
-     ORDER BY 1 DESC NULLS LAST LIMIT 5 OFFSET 1",
+    "SELECT DISTINCT a.x, b.y AS \"y y\", count(*) FILTER (WHERE b.id > 1) FROM a LEFT JOIN b ON \
+     a.x = b.id WHERE a.y BETWEEN 1 AND 3 OR a.x LIKE 'o%' ESCAPE '!' GROUP BY a.x HAVING \
+     count(*) > 0 ORDER BY 1 DESC NULLS LAST LIMIT 5 OFFSET 1",
     "SELECT x FROM a UNION SELECT y FROM b EXCEPT SELECT q FROM c ORDER BY x COLLATE NOCASE",
-    "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 20) SELECT sum(i) FROM n",
-    "WITH m AS MATERIALIZED (SELECT * FROM a), k AS NOT MATERIALIZED (SELECT * FROM b) SELECT * FROM m, k",
+    "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 20) SELECT sum(i) \
+     FROM n",
+    "WITH m AS MATERIALIZED (SELECT * FROM a), k AS NOT MATERIALIZED (SELECT * FROM b) SELECT * \
+     FROM m, k",
     "SELECT x, row_number() OVER (PARTITION BY y ORDER BY x RANGE BETWEEN UNBOUNDED PRECEDING AND \
      CURRENT ROW EXCLUDE TIES), lag(x, 2) OVER w FROM a WINDOW w AS (ORDER BY y)",
-    "SELECT CASE x WHEN 1 THEN 'a' ELSE CAST(x AS TEXT) END, x IS NOT DISTINCT FROM y, x -> '$.a' FROM a",
+    "SELECT CASE x WHEN 1 THEN 'a' ELSE CAST(x AS TEXT) END, x IS NOT DISTINCT FROM y, x -> '$.a' \
+     FROM a",
     "SELECT * FROM json_each('[1,{\"a\":[2,3]}]') WHERE value > 1",
     "SELECT json_group_array(x), json_group_object(x, y), group_concat(x, '-' ORDER BY y) FROM a",
     "SELECT (SELECT max(y) FROM b WHERE b.x = a.x), EXISTS (SELECT 1 FROM c WHERE q = a.x) FROM a",
     "SELECT * FROM a NATURAL JOIN b FULL OUTER JOIN c ON p = x CROSS JOIN a AS a2 USING (x)",
     "SELECT (x, y) IN (VALUES (1, 2), (3, 4)), (1, 2) < (x, y) FROM a",
-    "SELECT printf('%08.3f %s %q', 1.5, 'a', 'b'), substr('abc', -2, 1), round(1.55, 1), hex(x'ff')",
-    "SELECT date('now', '+1 month', 'weekday 0'), strftime('%Y-%m-%dT%H:%M:%f', 1.5), CURRENT_TIMESTAMP",
+    "SELECT printf('%08.3f %s %q', 1.5, 'a', 'b'), substr('abc', -2, 1), round(1.55, 1), \
+     hex(x'ff')",
+    "SELECT date('now', '+1 month', 'weekday 0'), strftime('%Y-%m-%dT%H:%M:%f', 1.5), \
+     CURRENT_TIMESTAMP",
     "SELECT * FROM pragma_table_info('a') JOIN pragma_index_list('b')",
     "SELECT CAST(x'ff' AS TEXT), typeof(CAST(x'c328' AS TEXT)), length(x'00' || 'a')",
     "SELECT 9223372036854775807 + 1, -9223372036854775808, 1e308 * 10, 0x7fffffffffffffff, 1_000",
     "SELECT unhex('zz'), zeroblob(10), randomblob(3), char(0, 65, 1114111), unicode('')",
     "VALUES (1, 'a'), (2, NULL) ORDER BY 1",
     "INSERT INTO a(x, y) VALUES (1, 2), (3, (SELECT max(x) FROM a)) RETURNING x, y AS why, rowid",
-    "INSERT INTO b(id, x) VALUES (1, 'z') ON CONFLICT (id) DO UPDATE SET x = excluded.x WHERE y > 0 RETURNING *",
-    "INSERT OR REPLACE INTO c SELECT x, 1, y FROM a WHERE typeof(x) = 'text' AND typeof(y) = 'blob'",
+    "INSERT INTO b(id, x) VALUES (1, 'z') ON CONFLICT (id) DO UPDATE SET x = excluded.x WHERE y > \
+     0 RETURNING *",
+    "INSERT OR REPLACE INTO c SELECT x, 1, y FROM a WHERE typeof(x) = 'text' AND typeof(y) = \
+     'blob'",
     "REPLACE INTO b(x) VALUES ('ann')",
     "INSERT INTO b DEFAULT VALUES",
-    "UPDATE OR IGNORE b SET (x, y) = (SELECT x, y FROM a WHERE a.x = b.id) WHERE id IN (SELECT x FROM a) RETURNING *",
+    "UPDATE OR IGNORE b SET (x, y) = (SELECT x, y FROM a WHERE a.x = b.id) WHERE id IN (SELECT x \
+     FROM a) RETURNING *",
     "UPDATE a SET x = n.i FROM (SELECT 5 AS i) AS n WHERE a.x = 1",
     "DELETE FROM a WHERE x IS NULL OR rowid % 7 = 3 RETURNING *",
     "WITH d AS (SELECT max(rowid) AS r FROM a) DELETE FROM a WHERE rowid IN (SELECT r FROM d)",
-    "CREATE TABLE IF NOT EXISTS d(k INTEGER PRIMARY KEY AUTOINCREMENT, l VARCHAR(10) NOT NULL DEFAULT 'x' \
-     COLLATE RTRIM, m REFERENCES b(id) ON DELETE SET NULL DEFERRABLE INITIALLY DEFERRED, \
-     n AS (k + 1) VIRTUAL, CHECK (length(l) < 9), UNIQUE (l, m) ON CONFLICT REPLACE)",
+    "CREATE TABLE IF NOT EXISTS d(k INTEGER PRIMARY KEY AUTOINCREMENT, l VARCHAR(10) NOT NULL \
+     DEFAULT 'x' COLLATE RTRIM, m REFERENCES b(id) ON DELETE SET NULL DEFERRABLE INITIALLY \
+     DEFERRED, n AS (k + 1) VIRTUAL, CHECK (length(l) < 9), UNIQUE (l, m) ON CONFLICT REPLACE)",
     "CREATE TABLE IF NOT EXISTS e AS SELECT x, count(*) AS n FROM a GROUP BY x",
     "CREATE UNIQUE INDEX IF NOT EXISTS ai ON a(lower(x), y DESC) WHERE x IS NOT NULL",
     "CREATE VIEW IF NOT EXISTS v(p, q) AS SELECT x, max(y) FROM a GROUP BY x",
-    "CREATE TRIGGER IF NOT EXISTS at AFTER UPDATE OF x, y ON a FOR EACH ROW WHEN old.x <> new.x BEGIN \
-     INSERT INTO e VALUES (new.x, changes()); SELECT RAISE(IGNORE) WHERE new.y = 7; END",
-    "CREATE TRIGGER IF NOT EXISTS vt INSTEAD OF INSERT ON v BEGIN INSERT INTO a VALUES (new.p, new.q); END",
+    "CREATE TRIGGER IF NOT EXISTS at AFTER UPDATE OF x, y ON a FOR EACH ROW WHEN old.x <> new.x \
+     BEGIN INSERT INTO e VALUES (new.x, changes()); SELECT RAISE(IGNORE) WHERE new.y = 7; END",
+    "CREATE TRIGGER IF NOT EXISTS vt INSTEAD OF INSERT ON v BEGIN INSERT INTO a VALUES (new.p, \
+     new.q); END",
     "INSERT INTO v VALUES (9, 10)",
-    "CREATE VIRTUAL TABLE IF NOT EXISTS f USING fts5(t, u UNINDEXED, prefix = '2', tokenize = 'porter')",
+    "CREATE VIRTUAL TABLE IF NOT EXISTS f USING fts5(t, u UNINDEXED, prefix = '2', tokenize = \
+     'porter')",
     "INSERT INTO f VALUES ('one two three', 1), ('zebra', 2)",
-    "SELECT highlight(f, 0, '<', '>'), snippet(f, 0, '', '', '..', 4), bm25(f) FROM f('one AND (t: tw* OR NEAR(two three, 2))')",
+    "SELECT highlight(f, 0, '<', '>'), snippet(f, 0, '', '', '..', 4), bm25(f) FROM f('one AND \
+     (t: tw* OR NEAR(two three, 2))')",
     "INSERT INTO f(f) VALUES ('optimize')",
     "INSERT INTO f(f, rank) VALUES ('merge', 16)",
     "CREATE VIRTUAL TABLE IF NOT EXISTS g USING rtree(id, x0, x1, +note)",

@@ -85,7 +85,8 @@ async fn log_retention_for_a_slow_member_is_bounded() {
     let far = member(dir.path(), "n2", &listen, &[&first]).advertise(proxy.address());
     let far = Node::open(far.role(Role::Learner)).await.unwrap();
     let events = leader.events().unwrap();
-    // Write until the leader stops retaining the log for this member, which keeps receiving entries.
+    // Write until the leader stops retaining the log for this member, which keeps receiving
+    // entries.
     let snapshot = async {
         while events.next().await.expect("the node is open").kind != EventKind::SnapshotInstalled {}
     };

@@ -1,4 +1,5 @@
-//! What a device with a token may do, and which members it trusts across a rotation of their credentials.
+//! What a device with a token may do, and which members it trusts across a rotation of their
+//! credentials.
 
 use quorumlite::{Config, Node, Result, Rights, Role};
 
@@ -93,7 +94,8 @@ async fn a_device_follows_a_rotation_of_the_authority_and_checks_host_names() {
     member.close().await.unwrap();
 }
 
-/// A device that ignores its own checks meets those of the member, which the crate's unit tests cover.
+/// A device that ignores its own checks meets those of the member, which the crate's unit tests
+/// cover.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_can_neither_take_the_write_lock_nor_send_pages() {
     let dir = tempfile::tempdir().unwrap();

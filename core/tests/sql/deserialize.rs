@@ -34,7 +34,8 @@ struct User<'a> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_struct_takes_columns_by_name() {
-    let sql = "SELECT 'admin' role, NULL unused, 7 id, 'ann' name, NULL email, 1 is_active, 2 score, x'0102' photo";
+    let sql = "SELECT 'admin' role, NULL unused, 7 id, 'ann' name, NULL email, 1 is_active, 2 \
+               score, x'0102' photo";
     let expected = User {
         id: Id(7),
         name: "ann",

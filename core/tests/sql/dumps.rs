@@ -1,7 +1,7 @@
 //! Dumps of other tools, as scripts and as files to load.
 //!
-//! The files in `dumps/` are `.dump` of sqlite3 3.53.4 and `iterdump` of Python 3.11. They were made
-//! from `source.sql`: all of it (`virtual`), or the part before its virtual tables (`plain`).
+//! The files in `dumps/` are `.dump` of sqlite3 3.53.4 and `iterdump` of Python 3.11. They were
+//! made from `source.sql`: all of it (`virtual`), or the part before its virtual tables (`plain`).
 
 use std::io::Cursor;
 
@@ -117,7 +117,8 @@ async fn a_refused_dump_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path().join("node"))).await.unwrap();
     node.execute("CREATE TABLE kept(a)", ()).await.unwrap();
-    let end = "PRAGMA writable_schema=ON; INSERT INTO sqlite_schema VALUES('table','v','v',0,'CREATE x'); COMMIT;";
+    let end = "PRAGMA writable_schema=ON; INSERT INTO sqlite_schema \
+               VALUES('table','v','v',0,'CREATE x'); COMMIT;";
     for (end, code) in [
         ("", "SQL_INVALID"),
         ("INSERT INTO missing VALUES(1);", "SQLITE_ERROR"),

@@ -81,8 +81,9 @@ async fn cancel_many_reads(name: &str) {
         read.unwrap_or_else(|e| panic!("{round}: {e}"));
         #[cfg(target_os = "linux")]
         {
-            // Without the limit, each of the 300 reads would have a thread. There can be more threads than
-            // permits, because one that has released its permit may wait for a core before it is idle.
+            // Without the limit, each of the 300 reads would have a thread. There can be more
+            // threads than permits, because one that has released its permit may wait for a core
+            // before it is idle.
             let permits = (4 * std::thread::available_parallelism().unwrap().get()).clamp(16, 128);
             let now = threads(name);
             assert!((3..permits + 120).contains(&now), "{now} threads");
@@ -400,7 +401,8 @@ async fn the_errors_of_a_stream() {
     })
     .await;
     assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Busy, "BUSY_TRANSACTION_TIME"));
-    // Later calls must also fail, so the result does not look complete. A loop over the `Stream` still ends.
+    // Later calls must also fail, so the result does not look complete. A loop over the `Stream`
+    // still ends.
     let mut stream = stream;
     assert_eq!(stream.next_batch().await.unwrap_err().code().as_str(), "BUSY_TRANSACTION_TIME");
     assert_eq!(stream.next().await.unwrap().unwrap_err().code().as_str(), "BUSY_TRANSACTION_TIME");
@@ -411,8 +413,9 @@ async fn the_errors_of_a_stream() {
 /// Such a read locks its snapshot only when it needs a page that is not cached, here that of `b`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_on_the_callers_thread_never_mixes_cached_pages_with_a_later_commit() {
-    const BOTH: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 500000) \
-                        SELECT (SELECT v FROM a) + (SELECT 0 * count(*) FROM n) - (SELECT v FROM b)";
+    const BOTH: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT \
+                        500000) SELECT (SELECT v FROM a) + (SELECT 0 * count(*) FROM n) - (SELECT \
+                        v FROM b)";
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
     node.execute_script(
@@ -455,7 +458,8 @@ async fn shared_connections_notice_a_new_column_before_they_report_an_error() {
     node.close().await.unwrap();
 }
 
-/// SQLite looks at the deadline only after a number of instructions, of which each takes milliseconds here.
+/// SQLite looks at the deadline only after a number of instructions, of which each takes
+/// milliseconds here.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_of_slow_instructions_ends_after_its_timeout() {
     let dir = tempfile::tempdir().unwrap();
@@ -484,8 +488,8 @@ async fn the_added_functions_give_a_value_or_an_error_for_extreme_arguments() {
     ];
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
-    let added = "SELECT DISTINCT name, narg FROM pragma_function_list WHERE NOT builtin AND narg > 0 \
-                 AND name NOT GLOB 'vec*' AND name NOT GLOB 'fts*' AND name NOT GLOB 'rtree*'";
+    let added = "SELECT DISTINCT name, narg FROM pragma_function_list WHERE NOT builtin AND narg \
+                 > 0 AND name NOT GLOB 'vec*' AND name NOT GLOB 'fts*' AND name NOT GLOB 'rtree*'";
     let functions = node.query(added, ()).await.unwrap();
     let mut succeeded = 0;
     for function in functions.iter() {

@@ -44,13 +44,15 @@ async fn a_script_is_atomic() {
     assert_eq!(load(&node, "-- nothing").await.expect("nothing to do"), ScriptSummary::default());
 }
 
-/// The procedure of <https://www.sqlite.org/faq.html#q11>, which migrations have followed for years.
+/// The procedure of <https://www.sqlite.org/faq.html#q11>, which migrations have followed for
+/// years.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_can_rebuild_a_table_through_a_temporary_table() {
     let (_dir, node) = standalone().await;
     load(&node, "CREATE TABLE t(a UNIQUE, b); INSERT INTO t VALUES (1, 2), (3, 4);").await.unwrap();
-    let script = "BEGIN; CREATE TEMPORARY TABLE kept(a, b); INSERT INTO kept SELECT a, b FROM t; DROP TABLE t; \
-                  CREATE TABLE t(a); INSERT INTO t SELECT a FROM kept; DROP TABLE kept; COMMIT;";
+    let script = "BEGIN; CREATE TEMPORARY TABLE kept(a, b); INSERT INTO kept SELECT a, b FROM t; \
+                  DROP TABLE t; CREATE TABLE t(a); INSERT INTO t SELECT a FROM kept; DROP TABLE \
+                  kept; COMMIT;";
     load(&node, script).await.expect("it runs");
     assert_eq!(count(&node, "SELECT sum(a) FROM t").await, 4);
     assert_eq!(count(&node, "SELECT count(*) FROM sqlite_schema").await, 1);
@@ -66,8 +68,8 @@ async fn a_setting_does_not_split_a_transaction() {
     load(&node, "CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p(id));")
         .await
         .expect("two tables");
-    let script = "PRAGMA defer_foreign_keys = ON; BEGIN; INSERT INTO c VALUES (7); PRAGMA user_version = 4; \
-                  INSERT INTO p VALUES (7); COMMIT;";
+    let script = "PRAGMA defer_foreign_keys = ON; BEGIN; INSERT INTO c VALUES (7); PRAGMA \
+                  user_version = 4; INSERT INTO p VALUES (7); COMMIT;";
     load(&node, script).await.expect("the parent comes in time");
     load(&node, &script.replace('7', "8").replace("COMMIT", "ROLLBACK")).await.expect("nothing");
     assert_eq!(count(&node, "SELECT count(*) FROM p").await, 1);
@@ -102,7 +104,8 @@ async fn a_dump_of_sqlite3_loads_unchanged() {
         ("SELECT count(*) FROM parent", 3),
         ("SELECT length(big) FROM parent WHERE id = 1", 3_000_000),
         (
-            "SELECT count(*) FROM parent WHERE name = 'it''s' || char(10) || 'a \"line\"' AND r = 0.1",
+            "SELECT count(*) FROM parent WHERE name = 'it''s' || char(10) || 'a \"line\"' AND r = \
+             0.1",
             1,
         ),
         ("SELECT count(*) FROM pairs", 2),
@@ -116,8 +119,9 @@ async fn a_dump_of_sqlite3_loads_unchanged() {
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
 }
 
-/// The migrations of an application: `QUORUMLITE_SCRIPTS=FOLDER cargo test -p quorumlite --test sql scripts -- --ignored`
-/// applies every `.sql` file below the folder, in the order of their paths, here and in plain SQLite, and compares.
+/// The migrations of an application: `QUORUMLITE_SCRIPTS=FOLDER cargo test -p quorumlite --test sql
+/// scripts -- --ignored` applies every `.sql` file below the folder, in the order of their paths,
+/// here and in plain SQLite, and compares.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs QUORUMLITE_SCRIPTS, a folder with scripts"]
 async fn a_folder_of_scripts_gives_the_same_result_as_sqlite() {
@@ -180,8 +184,9 @@ async fn a_folder_of_scripts_gives_the_same_result_as_sqlite() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drop_keeps_child_rows_if_foreign_keys_were_disabled_after_begin() {
     let (_dir, node) = standalone().await;
-    let schema = "CREATE TABLE parent(id INTEGER PRIMARY KEY); CREATE TABLE lonely(a); INSERT INTO parent VALUES (1);\
-                  CREATE TABLE child(p REFERENCES parent ON DELETE CASCADE); INSERT INTO child VALUES (1);";
+    let schema = "CREATE TABLE parent(id INTEGER PRIMARY KEY); CREATE TABLE lonely(a); INSERT \
+                  INTO parent VALUES (1);CREATE TABLE child(p REFERENCES parent ON DELETE \
+                  CASCADE); INSERT INTO child VALUES (1);";
     load(&node, schema).await.expect("it runs");
     let drops = "BEGIN;\nPRAGMA foreign_keys=OFF;\nDROP TABLE lonely;\nDROP TABLE parent;\nCOMMIT;";
     load(&node, drops).await.expect("it runs");
@@ -198,7 +203,8 @@ async fn last_insert_rowid_persists_after_a_transaction() {
     let (_dir, node) = standalone().await;
     let script = "CREATE TABLE t(a); CREATE TABLE u(t); INSERT INTO t(rowid) VALUES (41); BEGIN; \
                   INSERT INTO u VALUES (last_insert_rowid()); COMMIT; PRAGMA foreign_keys = OFF; \
-                  INSERT INTO t(rowid) VALUES (43); PRAGMA foreign_keys = ON; UPDATE u SET t = t + last_insert_rowid()";
+                  INSERT INTO t(rowid) VALUES (43); PRAGMA foreign_keys = ON; UPDATE u SET t = t \
+                  + last_insert_rowid()";
     load(&node, script).await.expect("it runs");
     assert_eq!(count(&node, "SELECT t FROM u").await, 41 + 43);
 }

@@ -460,7 +460,8 @@ async fn closing_a_session_does_not_wait_for_what_it_reads() {
             run(&session, &[begin]).await;
         }
         let mut reads = Box::pin(session.execute(ENDLESS, ()));
-        // One poll is not enough to start it: the transaction's timer may briefly hold the connection.
+        // One poll is not enough to start it: the transaction's timer may briefly hold the
+        // connection.
         assert!(tokio::time::timeout(Duration::from_millis(300), &mut reads).await.is_err());
         // The read would otherwise run until its ten-second timeout, or forever.
         let both = futures_util::future::join(reads, session.close());

@@ -220,7 +220,8 @@ async fn statements_on_temporary_tables_can_be_stopped() {
     let (_dir, node, session) = standalone().await;
     run(&session, "CREATE TEMP TABLE x(a); BEGIN; INSERT INTO x VALUES (1)").await;
 
-    // After only one poll, the call may still be waiting for the connection, and then cancels nothing.
+    // After only one poll, the call may still be waiting for the connection, and then cancels
+    // nothing.
     let endless = tokio::time::timeout(Duration::from_millis(200), session.execute(ENDLESS, ()));
     assert!(endless.await.is_err());
     assert_eq!(code(&session, "COMMIT").await, "CANCELLED");

@@ -185,7 +185,8 @@ async fn recovery_refuses_a_database_that_does_not_match_the_log() {
         assert_eq!(refused.code().as_str(), "CONFIG_RECOVERY");
         assert!(refused.message().contains("does not match its log"), "{times:?}: {refused}");
 
-        // It is also refused after a start has purged the short log, or without the file's position.
+        // It is also refused after a start has purged the short log, or without the file's
+        // position.
         match times {
             ["early", ..] => {
                 if let Ok(node) = Node::open(Config::new(&path)).await {

@@ -1,7 +1,8 @@
 //! Three real processes, writers on all of them, and a leader that is killed again and again: every
 //! acknowledged write is there exactly once, on every node.
 //!
-//! Each process is this executable running [`child_node`], which reads commands from standard input.
+//! Each process is this executable running [`child_node`], which reads commands from standard
+//! input.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{BufRead, BufReader, Write};

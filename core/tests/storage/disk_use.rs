@@ -165,8 +165,8 @@ async fn log_and_write_ahead_log_use_bounded_space() {
     }
     let database = bytes(&database(dir.path()));
     println!(
-        "{database} bytes of database; beside it at most {at_rest} at rest, {} while {megabytes} MB \
-         were written",
+        "{database} bytes of database; beside it at most {at_rest} at rest, {} while {megabytes} \
+         MB were written",
         during.seen()
     );
     assert!(database > (ROW * (rows - ROWS)) as u64, "the database is not where it is looked for");

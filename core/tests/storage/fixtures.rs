@@ -1,7 +1,7 @@
 //! This build reads the data directories and backups that earlier builds wrote.
 //!
-//! `tests/fixtures` has a folder for each version. `make upgrade-fixtures` rewrites the folder of the current
-//! version, which is only legitimate until that version is released.
+//! `tests/fixtures` has a folder for each version. `make upgrade-fixtures` rewrites the folder of
+//! the current version, which is only legitimate until that version is released.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -70,7 +70,8 @@ async fn verify_feed(node: &Node) {
     assert_eq!(rows, [&Some(vec![Value::from("unread")])]);
 }
 
-/// A cluster's only voter. As under `quorumlite run`, its databases are the files in the folder `app`.
+/// A cluster's only voter. As under `quorumlite run`, its databases are the files in the folder
+/// `app`.
 async fn open_member(dir: &Path, address: &str) -> Node {
     let config = patient(dir.join("app/.quorumlite")).node_id("n1").max_log_bytes(1 << 20);
     Node::open(config.listen(address).secret(SECRET)).await.unwrap()
@@ -224,7 +225,8 @@ async fn write_standalone(dir: &Path) {
 
 async fn write_member_and_device(dir: &Path) {
     set_places(Places::parse(&[dir.join("app/")]).unwrap()).unwrap();
-    // The device remembers this address and will dial it again, so it is one that no test listens on.
+    // The device remembers this address and will dial it again, so it is one that no test listens
+    // on.
     let address = "127.0.0.1:7009";
     let member = open_member(dir, address).await;
     let notes = member.create_database("notes.db", None).await.unwrap();

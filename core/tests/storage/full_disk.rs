@@ -198,7 +198,8 @@ async fn a_leader_whose_wal_cannot_grow_hands_over_and_fails_no_write() {
     let dir = tempfile::tempdir().unwrap();
     let Some((disks, _, nodes)) = cluster(dir.path(), &[32, 200, 200]).await else { return };
     insert(&nodes[0]).await.unwrap();
-    // The snapshot keeps the WAL from being rewound. The update is small in the log, and adds no page.
+    // The snapshot keeps the WAL from being rewound. The update is small in the log, and adds no
+    // page.
     let reader = nodes[0].session(SessionOptions::default()).unwrap();
     // After an earlier checkpoint, the WAL could reuse the space that it has.
     reader.execute("PRAGMA wal_checkpoint(TRUNCATE)", ()).await.unwrap();

@@ -158,7 +158,8 @@ async fn a_cancelled_load_keeps_the_content_and_the_next_one_succeeds() {
 
 // ---- kills -------------------------------------------------------------------------------------
 
-/// Not a test of its own: a member that [`a_member_that_is_killed_has_the_old_content_or_the_new_one`] kills.
+/// Not a test of its own: a member that
+/// [`a_member_that_is_killed_has_the_old_content_or_the_new_one`] kills.
 #[test]
 fn child_node() {
     let Some(config) = process::setup() else { return };

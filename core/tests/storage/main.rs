@@ -1,4 +1,5 @@
-//! Storage tests: durability under process and disk failures, disk use, backup, checking and restore.
+//! Storage tests: durability under process and disk failures, disk use, backup, checking and
+//! restore.
 
 mod backup;
 mod backup_streams;

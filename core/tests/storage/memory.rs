@@ -146,7 +146,8 @@ fn every_operation_works_and_closing_or_dropping_leaves_no_file() {
         || {
             let [dir, temporary] = [(); 2].map(|()| tempfile::tempdir().unwrap());
             let file = dir.path().join("plain.db");
-            let sql = "CREATE TABLE loaded(a); CREATE INDEX by_a ON loaded(a); INSERT INTO loaded VALUES (1), (2), (3)";
+            let sql = "CREATE TABLE loaded(a); CREATE INDEX by_a ON loaded(a); INSERT INTO loaded \
+                       VALUES (1), (2), (3)";
             rusqlite::Connection::open(&file).unwrap().execute_batch(sql).unwrap();
             // SAFETY: the test is alone in its process, and has started no thread.
             unsafe {
@@ -193,7 +194,8 @@ async fn readers_see_whole_states_while_much_is_written() {
         }
     };
     let read = || async {
-        let whole = "SELECT iif(min(round) = max(round) AND min(v + 0) = max(round), max(round), -1) FROM t";
+        let whole = "SELECT iif(min(round) = max(round) AND min(v + 0) = max(round), max(round), \
+                     -1) FROM t";
         let mut seen = 0;
         while seen < 150 {
             let now = number(&node, whole).await;

@@ -167,7 +167,8 @@ async fn verify(node: &Node, acked: &BTreeMap<(String, i64), ()>) -> usize {
     // Thousands of kills leave more than one result can hold.
     for from in (0..=highest).step_by(BATCH_SIZE) {
         let sql = format!(
-            "SELECT writer, seq, count(*) FROM ledger WHERE seq BETWEEN {from} AND {} GROUP BY 1, 2",
+            "SELECT writer, seq, count(*) FROM ledger WHERE seq BETWEEN {from} AND {} GROUP BY 1, \
+             2",
             from + BATCH_SIZE as i64 - 1
         );
         let rows = query(node, &sql, Consistency::None).await.expect("the ledger");

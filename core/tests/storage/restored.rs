@@ -174,7 +174,8 @@ async fn a_follower_restored_from_an_older_copy_catches_up() {
     cluster.close().await;
 }
 
-/// `node` applied entries that the others lost. It must stop, and both it and its directory must report why.
+/// `node` applied entries that the others lost. It must stop, and both it and its directory must
+/// report why.
 async fn stops(cluster: &Cluster, node: usize) {
     let opened = cluster.open(node).await;
     let error = match &opened {

@@ -10,8 +10,8 @@ use crate::stores::{backed_up, listed, objects, open, patient, quick, restored, 
 use crate::support::{TEST_TIMEOUT, eventually};
 
 /// More than two parts of an upload.
-pub const LARGE: &str = "CREATE TABLE big AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 11) \
-                     SELECT randomblob(1000000) FROM n";
+pub const LARGE: &str = "CREATE TABLE big AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n \
+                         LIMIT 11) SELECT randomblob(1000000) FROM n";
 
 pub async fn failure(node: &Node) -> String {
     eventually("a failure", || async { node.status().unwrap().backup_error }).await

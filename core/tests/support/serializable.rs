@@ -11,7 +11,8 @@ use rusqlite::Connection;
 use rusqlite::types::Value;
 use serde::{Deserialize, Serialize};
 
-/// A statement without parameters, and the rows that its caller read, if any, formatted by [`format_rows`].
+/// A statement without parameters, and the rows that its caller read, if any, formatted by
+/// [`format_rows`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Step {
     pub sql: String,

@@ -12,7 +12,8 @@ pub fn run_in_subprocess(name: &str, test: impl FnOnce()) {
     }
 }
 
-/// Reruns the calling test, `name`, in a child process. Returns true in the parent and false in the child.
+/// Reruns the calling test, `name`, in a child process. Returns true in the parent and false in the
+/// child.
 pub fn ran_in_subprocess(name: &str) -> bool {
     if std::env::var_os(CHILD).is_some() {
         return false;

@@ -1,8 +1,8 @@
 //! Floods a node's port from a process without the secret. Its connections send nothing or garbage,
 //! and reconnect when dropped.
 //!
-//! It is the test executable itself, started with an environment variable; its test `flood_process` has to
-//! call [`run`].
+//! It is the test executable itself, started with an environment variable; its test `flood_process`
+//! has to call [`run`].
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};

@@ -18,7 +18,8 @@ pub struct Build {
 }
 
 impl Build {
-    /// Whether this previously accepted build is compatible with a node that is now at `feature_version`.
+    /// Whether this previously accepted build is compatible with a node that is now at
+    /// `feature_version`.
     pub(super) fn supports(&self, feature_version: u32) -> bool {
         // Feature versions only rise: either node may not have applied the latest raise yet.
         let feature_version = feature_version.max(self.feature_version);
@@ -46,8 +47,8 @@ pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
     let refusal = Error::new(
         ErrorCode::ForbiddenVersion,
         format!(
-            "nodes {me:?} ({ours}) and {node:?} ({}) do not replicate to each other: {advice}. Reads \
-             at \"none\" and \"session\" still work",
+            "nodes {me:?} ({ours}) and {node:?} ({}) do not replicate to each other: {advice}. \
+             Reads at \"none\" and \"session\" still work",
             peer.build
         ),
     );
@@ -58,7 +59,8 @@ pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
     Err(refusal)
 }
 
-/// Repeats [`check_compatible`] for an accepted peer, since the cluster's feature version may have risen.
+/// Repeats [`check_compatible`] for an accepted peer, since the cluster's feature version may have
+/// risen.
 pub fn recheck_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
     if peer.build.supports(local.feature_version()) {
         Ok(())

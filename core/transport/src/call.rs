@@ -98,7 +98,8 @@ impl Calls {
         }
     }
 
-    /// Since when no response has arrived, if the newest request has none. Its caller may have given up.
+    /// Since when no response has arrived, if the newest request has none. Its caller may have
+    /// given up.
     pub(super) fn waiting_since(&self) -> Option<Instant> {
         self.0.lock().since
     }

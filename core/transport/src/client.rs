@@ -226,7 +226,8 @@ impl Client {
     }
 
     /// Opens a TCP connection to the member `node_id` outside the pool, so that no other message is
-    /// ahead on it. Returns the handshake for [`Lane::Bulk`]. The caller sets the deadlines of both.
+    /// ahead on it. Returns the handshake for [`Lane::Bulk`]. The caller sets the deadlines of
+    /// both.
     ///
     /// # Errors
     /// `Unavailable`; for the handshake also `Forbidden` if either side refuses.
@@ -245,8 +246,8 @@ impl Client {
         })
     }
 
-    /// For how long requests to `address` have waited for their connection, or for any response on it.
-    /// It is zero if the newest request is answered.
+    /// For how long requests to `address` have waited for their connection, or for any response on
+    /// it. It is zero if the newest request is answered.
     pub fn unanswered_for(&self, address: &str, lane: Lane) -> Duration {
         let slot = self.pool.slots.lock().get(&(address.into(), lane)).cloned();
         let since = slot.and_then(|slot| match &slot.0.lock().phase {
@@ -369,7 +370,8 @@ impl Pool {
             .map(|is_open| if is_open { suspended() } else { Error::closed() })
     }
 
-    /// Returns the connection to `address`, waiting until `deadline`. A new connection sends `expect` in its hello.
+    /// Returns the connection to `address`, waiting until `deadline`. A new connection sends
+    /// `expect` in its hello.
     async fn connection(
         self: &Arc<Self>,
         address: &Arc<str>,
@@ -381,7 +383,8 @@ impl Pool {
         let attempt = {
             let mut state = slot.0.lock();
             match &state.phase {
-                // If the peer no longer supports the cluster's feature version, a new handshake tells it why it is refused.
+                // If the peer no longer supports the cluster's feature version, a new handshake
+                // tells it why it is refused.
                 Phase::Open(connection)
                     if connection.calls.closed().is_none()
                         && connection.peer.build.supports(self.local.feature_version()) =>
@@ -485,7 +488,8 @@ impl Pool {
 }
 
 impl Limits {
-    /// Exponential backoff, reduced by up to half at random so that nodes do not reconnect simultaneously.
+    /// Exponential backoff, reduced by up to half at random so that nodes do not reconnect
+    /// simultaneously.
     fn back_off(&self, failures: u32) -> Duration {
         let Some(earlier_failures) = failures.checked_sub(1) else { return Duration::ZERO };
         Backoff::new(self.min_back_off, self.max_back_off).with_jitter(0.5).pause(earlier_failures)

@@ -182,7 +182,8 @@ pub(super) enum Opened {
     Tls(Box<StartHandshake<socket::Stream>>, Arc<ServerConfig>),
 }
 
-/// Checks the first message of a connection before doing any expensive work. The caller sets the deadline.
+/// Checks the first message of a connection before doing any expensive work. The caller sets the
+/// deadline.
 pub(super) async fn open(
     mut tcp: socket::Stream,
     address: &str,

@@ -128,7 +128,8 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// As [`Lane::concurrency`]. A device gets less, because each answer that it leaves unread holds memory.
+    /// As [`Lane::concurrency`]. A device gets less, because each answer that it leaves unread
+    /// holds memory.
     fn concurrency(&self) -> u32 {
         if self.device.is_some() { 16 } else { self.lane.concurrency() }
     }
@@ -245,7 +246,8 @@ pub trait Handler: Send + Sync + 'static {
     /// Called when a connection from this peer closes, except during this node's shutdown.
     fn disconnected(&self, _peer: &Peer) {}
 
-    /// Whether to cancel requests of this method when their connection closes. For methods without side effects.
+    /// Whether to cancel requests of this method when their connection closes. For methods without
+    /// side effects.
     fn cancels_on_disconnect(&self, _method: u32) -> bool {
         false
     }

@@ -24,7 +24,8 @@ pub struct Limits {
     pub min_back_off: Duration,
     /// The maximum reconnect backoff.
     pub max_back_off: Duration,
-    /// Connections in each of the two handshake stages: before the first message, and before the hello is accepted.
+    /// Connections in each of the two handshake stages: before the first message, and before the
+    /// hello is accepted.
     pub max_unauthenticated: usize,
     /// Connections whose hello has been accepted.
     pub max_connections: usize,

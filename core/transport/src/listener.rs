@@ -1,7 +1,7 @@
 //! [`Acceptor`]: accepts connections, and binds again after a suspension or when the socket dies.
 //!
-//! iOS reclaims the sockets of a suspended application. `accept` then fails forever or never returns.
-//! No portable socket option reveals that, so the acceptor connects to itself.
+//! iOS reclaims the sockets of a suspended application. `accept` then fails forever or never
+//! returns. No portable socket option reveals that, so the acceptor connects to itself.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -83,7 +83,8 @@ impl Acceptor {
         self.suspect.notify_one();
     }
 
-    /// Whether `accept` has failed so recently that connections may still wait for its next attempt.
+    /// Whether `accept` has failed so recently that connections may still wait for its next
+    /// attempt.
     pub(super) fn is_failing(&self) -> bool {
         self.last_failure.lock().is_some_and(|failure| env::since(failure) < 2 * BACKOFF.longest())
     }
@@ -158,7 +159,8 @@ pub(super) async fn accept_loop<F, S>(
 ) where
     F: Future<Output = io::Result<(S, SocketAddr)>>,
 {
-    /// Far below the limit on unauthenticated connections, so each is read before it can be evicted.
+    /// Far below the limit on unauthenticated connections, so each is read before it can be
+    /// evicted.
     const ACCEPT_BATCH: usize = 4;
     /// A dead socket may report aborted connections forever.
     const MAX_ABORTED: u32 = 64;

@@ -71,7 +71,8 @@ mod with {
         Ok(Announcement(started.map_err(io::Error::other)?.map_err(io::Error::other)?))
     }
 
-    /// Announces `address` until the result is dropped. Reveals neither the node ID nor the cluster ID.
+    /// Announces `address` until the result is dropped. Reveals neither the node ID nor the cluster
+    /// ID.
     ///
     /// # Errors
     /// The sockets cannot be opened.

@@ -46,7 +46,8 @@ pub(super) async fn connect(address: &str) -> io::Result<socket::Stream> {
     }
 }
 
-/// Resolves a service name to its nodes. Returns `address` itself if it is no service or has no nodes.
+/// Resolves a service name to its nodes. Returns `address` itself if it is no service or has no
+/// nodes.
 pub async fn resolve_service(address: String) -> Vec<String> {
     if !is_service(&address) {
         return vec![address];

@@ -28,8 +28,8 @@ use crate::unauthenticated::{Permit, Unauthenticated};
 use crate::wire::{Frame, FrameKind};
 use crate::{Handler, Limits, Local, Peer, Tls};
 
-/// Listens at one address. Dropping it closes everything at once; [`Server::shutdown`] lets requests
-/// in flight finish.
+/// Listens at one address. Dropping it closes everything at once; [`Server::shutdown`] lets
+/// requests in flight finish.
 pub struct Server {
     shared: Arc<Shared>,
     local_addr: SocketAddr,
@@ -49,7 +49,8 @@ struct Shared {
     tasks: TaskTracker,
     /// Connections that have not sent a valid first message.
     unauthenticated: Arc<Unauthenticated>,
-    /// Connections between the first message and the hello. Idle or garbage connections cannot evict these.
+    /// Connections between the first message and the hello. Idle or garbage connections cannot
+    /// evict these.
     opened: Arc<Unauthenticated>,
     /// Limits established connections, including closed ones whose requests are still running.
     connections: Arc<Semaphore>,
@@ -128,7 +129,8 @@ impl Server {
         self.local_addr
     }
 
-    /// The last peer that was refused (another secret, another cluster, no TLS, ...), why, and when.
+    /// The last peer that was refused (another secret, another cluster, no TLS, ...), why, and
+    /// when.
     pub fn last_refusal(&self) -> Option<(SocketAddr, Error, Instant)> {
         self.shared.last_refusal.lock().clone()
     }
@@ -206,8 +208,8 @@ impl Shared {
             permit: Arc::new(permit),
             gone,
         };
-        // The writer ends when the last sender of the send_queue is gone: `Requests` and each handler
-        // that still runs.
+        // The writer ends when the last sender of the send_queue is gone: `Requests` and each
+        // handler that still runs.
         let reading = async move {
             let mut reader = reader;
             let ended = requests.read(&mut reader).await;
@@ -236,8 +238,8 @@ impl Shared {
         }
     }
 
-    /// Completes when a device must connect again: to be told that its token is invalid, or to learn
-    /// the authorities of a reloaded `ca`.
+    /// Completes when a device must connect again: to be told that its token is invalid, or to
+    /// learn the authorities of a reloaded `ca`.
     async fn access_ended(&self, peer: &Peer) {
         const CHECK_AUTHORITIES: Duration = Duration::from_secs(60);
         let (Some(device), Some(tls)) = (&peer.device, &self.tls) else {

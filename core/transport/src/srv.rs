@@ -1,10 +1,12 @@
-//! Discovery through DNS SRV records (RFC 2782), which list all nodes and their ports under one name.
+//! Discovery through DNS SRV records (RFC 2782), which list all nodes and their ports under one
+//! name.
 
 use std::io;
 
 use crate::local_network::is_local_network;
 
-/// Whether `address` is a service name such as "_quorumlite._tcp.example.com" rather than host:port.
+/// Whether `address` is a service name such as "_quorumlite._tcp.example.com" rather than
+/// host:port.
 pub fn is_service(address: &str) -> bool {
     address.starts_with('_') && address.split('.').nth(1) == Some("_tcp") && !address.contains(':')
 }

@@ -1,8 +1,9 @@
 //! The bytes on the wire: every message is a big-endian `u32` length, then that many bytes of
 //! protobuf. A connection carries one [`Hello`], one [`HelloReply`], then [`Frame`]s both ways.
 //!
-//! Fields are only ever added, with new tags; a change that an older node would misunderstand raises
-//! [`VERSION`], and [`MIN_VERSION`] follows one release later, unless the upgrade requires a full stop.
+//! Fields are only ever added, with new tags; a change that an older node would misunderstand
+//! raises [`VERSION`], and [`MIN_VERSION`] follows one release later, unless the upgrade requires a
+//! full stop.
 
 use std::mem;
 
@@ -12,8 +13,8 @@ use quorumlite_base::error::{Error, WireError};
 
 /// The newest protocol version that this build speaks.
 pub(super) const VERSION: u32 = 3;
-/// The oldest protocol version that this build speaks. Quorumlite 0.2 spoke version 1, and 0.3 spoke
-/// version 2, in which the sender of a snapshot pushed its pages.
+/// The oldest protocol version that this build speaks. Quorumlite 0.2 spoke version 1, and 0.3
+/// spoke version 2, in which the sender of a snapshot pushed its pages.
 pub(super) const MIN_VERSION: u32 = 3;
 /// "QLTP": the first field of each hello, so that another protocol is recognised as such.
 pub(super) const MAGIC: u32 = 0x514C_5450;

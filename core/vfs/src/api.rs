@@ -105,7 +105,8 @@ pub(crate) struct Running<'a> {
 }
 
 impl Api {
-    /// Returns `None` if that SQLite is too old, or has no table because it was built without extensions.
+    /// Returns `None` if that SQLite is too old, or has no table because it was built without
+    /// extensions.
     ///
     /// # Safety
     /// `table` must be the `sqlite3_api_routines` that SQLite has passed to an extension.
@@ -189,7 +190,8 @@ impl Api {
     /// The bytes of `value` as text, or `None` for NULL.
     ///
     /// # Safety
-    /// `value` must be an argument of the running call into this library, which `'a` must not outlast.
+    /// `value` must be an argument of the running call into this library, which `'a` must not
+    /// outlast.
     pub(crate) unsafe fn text<'a>(&self, value: *mut sqlite3_value) -> Option<&'a [u8]> {
         // SAFETY: see above.
         unsafe {

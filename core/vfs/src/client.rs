@@ -35,9 +35,10 @@ impl Client {
     ) -> Result<()> {
         if self.link.is_none() {
             self.link = Some(connect().map_err(|cause| match cause.kind() {
-                io::ErrorKind::PermissionDenied => Error::new(ErrorCode::ConfigDatabases,
-                    "this user may not use the node's data directory: start `quorumlite run` as the \
-                     user of the application, and do not let the application change its user",
+                io::ErrorKind::PermissionDenied => Error::new(
+                    ErrorCode::ConfigDatabases,
+                    "this user may not use the node's data directory: start `quorumlite run` as \
+                     the user of the application, and do not let the application change its user",
                 ),
                 _ => node_gone(cause, Effect::None),
             })?);
@@ -50,7 +51,8 @@ impl Client {
         _ = self.send(call, Duration::ZERO);
     }
 
-    /// Sends a request, in which the node may wait `timeout` for other nodes, and returns its reply.
+    /// Sends a request, in which the node may wait `timeout` for other nodes, and returns its
+    /// reply.
     pub(crate) fn call(&mut self, call: Call, timeout: Duration) -> Result<Reply> {
         if self.never_blocks {
             return Err(Error::of_kind(

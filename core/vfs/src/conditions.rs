@@ -1,12 +1,12 @@
 //! The table `quorumlite_conditions`, through which any driver adds a lock's guard or a feed's
 //! acknowledgement to its transaction.
 //!
-//! It is an eponymous virtual table (<https://www.sqlite.org/vtab.html>), because SQLite tells those
-//! about savepoints, which a VFS never sees. A row is checked when it is inserted, and again by the
-//! leader at the commit. Reading the table gives an error.
+//! It is an eponymous virtual table (<https://www.sqlite.org/vtab.html>), because SQLite tells
+//! those about savepoints, which a VFS never sees. A row is checked when it is inserted, and again
+//! by the leader at the commit. Reading the table gives an error.
 //!
-//! SQLite calls the methods with a table that `connect` has made, on one thread at a time. All unsafe
-//! code here relies on that.
+//! SQLite calls the methods with a table that `connect` has made, on one thread at a time. All
+//! unsafe code here relies on that.
 
 use std::ffi::{CString, c_char, c_int, c_void};
 
@@ -22,12 +22,14 @@ use crate::methods::{Handle, guard};
 /// The name of the table.
 pub const CONDITIONS_TABLE: &str = "quorumlite_conditions";
 
-/// The statement that adds `condition` to a transaction. It has no parameters, so any ORM can run it.
+/// The statement that adds `condition` to a transaction. It has no parameters, so any ORM can run
+/// it.
 pub fn condition_statement(Condition { name, token, position }: &Condition) -> String {
     let position = position.map_or("NULL".to_owned(), |position| position.to_string());
     let name = name.replace('\'', "''");
     format!(
-        "INSERT INTO {CONDITIONS_TABLE}(name, token, position) VALUES ('{name}', {token}, {position})"
+        "INSERT INTO {CONDITIONS_TABLE}(name, token, position) VALUES ('{name}', {token}, \
+         {position})"
     )
 }
 
@@ -90,7 +92,8 @@ impl Table {
         };
         if let Some(position) = condition.position.filter(|_| self.conditions.iter().any(repeats)) {
             let message = format!(
-                "cannot acknowledge position {position} of the feed {:?}: it is already acknowledged",
+                "cannot acknowledge position {position} of the feed {:?}: it is already \
+                 acknowledged",
                 condition.name
             );
             return Err(Error::new(ErrorCode::ConflictFeed, message).with_retryable(false));

@@ -1,5 +1,5 @@
-//! The result codes that SQLite gets (<https://www.sqlite.org/rescode.html>). A driver shows only the
-//! code, so the reason goes to standard error.
+//! The result codes that SQLite gets (<https://www.sqlite.org/rescode.html>). A driver shows only
+//! the code, so the reason goes to standard error.
 
 use std::cell::RefCell;
 use std::ffi::c_int;
@@ -38,8 +38,8 @@ pub(crate) fn capture(error: &Error) -> bool {
         .unwrap_or(false)
 }
 
-/// Prints `error`, and returns its code, which is `otherwise` unless there is a more specific one. It
-/// is never `SQLITE_BUSY`, after which SQLite would let the application repeat a failed commit.
+/// Prints `error`, and returns its code, which is `otherwise` unless there is a more specific one.
+/// It is never `SQLITE_BUSY`, after which SQLite would let the application repeat a failed commit.
 pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
     let code = match error.code() {
         _ if error.effect() == Effect::Unknown => SQLITE_IOERR_COMMIT_UNKNOWN,
@@ -58,17 +58,18 @@ pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
     code
 }
 
-/// The VFS sees `PRAGMA locking_mode` only if it names a replicated database, or that is the main one.
+/// The VFS sees `PRAGMA locking_mode` only if it names a replicated database, or that is the main
+/// one.
 pub(crate) fn exclusive_mode() -> Error {
-    let message = "SQLite has stopped asking for locks: do not use PRAGMA locking_mode=EXCLUSIVE on a \
-                   connection that attaches a replicated database";
+    let message = "SQLite has stopped asking for locks: do not use PRAGMA locking_mode=EXCLUSIVE \
+                   on a connection that attaches a replicated database";
     Error::new(ErrorCode::ConfigDatabases, message)
 }
 
 /// The node must be able to read the header, to keep the file in WAL mode.
 pub(crate) fn encrypted() -> Error {
-    let message = "an encrypted database, such as SQLCipher's, cannot be replicated: remove the key and \
-                   encrypt the disk instead, or use the HTTP API";
+    let message = "an encrypted database, such as SQLCipher's, cannot be replicated: remove the \
+                   key and encrypt the disk instead, or use the HTTP API";
     Error::new(ErrorCode::ConfigDatabases, message)
 }
 

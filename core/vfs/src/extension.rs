@@ -70,7 +70,8 @@ unsafe extern "C" fn init_default(
     guard(|| {
         // SAFETY: SQLite calls this as an entry point.
         let api = unsafe { Api::from_table(table) }.ok_or_else(|| {
-            let message = "this SQLite is older than 3.32, or was built without extensions: use another, or the HTTP API";
+            let message = "this SQLite is older than 3.32, or was built without extensions: use \
+                           another, or the HTTP API";
             report("".as_ref(), &Error::new(ErrorCode::ConfigDatabases, message), ffi::SQLITE_ERROR)
         })?;
         // SAFETY: as above, so `db` is open and `message` is valid for writes.
@@ -105,8 +106,8 @@ unsafe fn check_connection(api: &Api, db: *mut sqlite3) -> Result<()> {
         return Ok(());
     };
     let message = format!(
-        "{} was opened before the extension was loaded, so this connection is not replicated: load the \
-         extension on a connection to :memory:, and then open the file",
+        "{} was opened before the extension was loaded, so this connection is not replicated: \
+         load the extension on a connection to :memory:, and then open the file",
         path.display()
     );
     Err(Error::new(ErrorCode::ConfigDatabases, message))
@@ -131,8 +132,8 @@ unsafe extern "C" fn init_named(
     unsafe { Api::from_table(table) }.map_or(ffi::SQLITE_ERROR, |api| register(api, Use::ByName))
 }
 
-/// Does what loading the extension does, for the SQLite that `library` exports or links to. An empty
-/// path stands for the program itself. Returns false if there is no such SQLite.
+/// Does what loading the extension does, for the SQLite that `library` exports or links to. An
+/// empty path stands for the program itself. Returns false if there is no such SQLite.
 ///
 /// # Errors
 /// `Config` (`CONFIG_DATABASES`) if that SQLite is too old, or the node's places cannot be read.
@@ -144,8 +145,9 @@ pub fn register_in(library: &Path) -> Result<bool> {
     exports.run(init_default).map(|()| true)
 }
 
-/// As [`register_in`], but before the program has begun, so it loads `library` if necessary. It leaves
-/// SQLite uninitialized, because the program may still call `sqlite3_config`. A failure is not reported.
+/// As [`register_in`], but before the program has begun, so it loads `library` if necessary. It
+/// leaves SQLite uninitialized, because the program may still call `sqlite3_config`. A failure is
+/// not reported.
 pub fn register_at_start(library: &Path) -> bool {
     let Some(library) = load(library) else { return false };
     // SAFETY: those are the types of SQLite's functions. The option takes a pointer to the methods.
@@ -173,12 +175,13 @@ fn load(library: &Path) -> Option<ManuallyDrop<Library>> {
     if library == Path::new("") {
         return Some(ManuallyDrop::new(Library::this()));
     }
-    // SAFETY: the process has loaded the library already, or it is SQLite, which has no constructors.
+    // SAFETY: the process has loaded the library already, or it is SQLite, which has no
+    // constructors.
     unsafe { Library::new(library) }.ok().map(ManuallyDrop::new)
 }
 
-/// Registers the VFS with the bundled SQLite. Unless it `is_default`, a connection uses it only if it is
-/// opened with its [`NAME`](crate::NAME). It serves the databases of every [`Mount`].
+/// Registers the VFS with the bundled SQLite. Unless it `is_default`, a connection uses it only if
+/// it is opened with its [`NAME`](crate::NAME). It serves the databases of every [`Mount`].
 ///
 /// # Errors
 /// `Config` (`CONFIG_DATABASES`) if SQLite cannot be initialized.
@@ -218,7 +221,8 @@ impl Exports {
     /// Opens a connection, for which SQLite calls `entry_point` with its table of functions.
     fn run(&self, entry_point: EntryPoint) -> Result<()> {
         let mut db = null_mut();
-        // SAFETY: the functions belong to one SQLite, and the connection is closed even after an error.
+        // SAFETY: the functions belong to one SQLite, and the connection is closed even after an
+        // error.
         let code = unsafe {
             (self.initialize)();
             (self.auto_extension)(entry_point);

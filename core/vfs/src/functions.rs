@@ -1,5 +1,5 @@
-//! The SQL functions that every driver gets, so that a schema which calls them works with all: UUIDs
-//! (RFC 9562) and `regexp`. A function that the application defines replaces ours.
+//! The SQL functions that every driver gets, so that a schema which calls them works with all:
+//! UUIDs (RFC 9562) and `regexp`. A function that the application defines replaces ours.
 
 use std::cell::RefCell;
 use std::ffi::{CStr, c_int};
@@ -24,8 +24,8 @@ thread_local! {
     static PATTERNS: RefCell<Vec<Regex>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A function cannot ask SQLite for anything before it knows which copy is calling. So each copy has
-/// a slot here, and each slot has its own instance of the functions.
+/// A function cannot ask SQLite for anything before it knows which copy is calling. So each copy
+/// has a slot here, and each slot has its own instance of the functions.
 static COPIES: [OnceLock<&'static Api>; 6] = [const { OnceLock::new() }; _];
 const BY_SLOT: [[Function; 3]; 6] = [
     of_slot::<0>(),
@@ -76,7 +76,8 @@ unsafe extern "C" fn call<const SLOT: usize, const FUNCTION: usize>(
     values: *mut *mut sqlite3_value,
 ) {
     let Some(api) = COPIES[SLOT].get() else { return };
-    // SAFETY: the SQLite of `api` is calling, with the number of values in the function's signature.
+    // SAFETY: the SQLite of `api` is calling, with the number of values in the function's
+    // signature.
     unsafe {
         match FUNCTION {
             0 => uuid(api, context, 4),

@@ -11,8 +11,8 @@ use quorumlite_base::frames::{FrameReader, frame};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Empty, MAX_FRAME_BYTES, Reply, Request, SOCKET};
 
-/// Carries requests to the node, and its replies back. When it is dropped, the node releases all that
-/// the connection held.
+/// Carries requests to the node, and its replies back. When it is dropped, the node releases all
+/// that the connection held.
 pub trait Link: Send {
     /// # Errors
     /// The node is gone or suspended (`TimedOut`), and has not received `request`.
@@ -72,8 +72,9 @@ struct Socket {
 }
 
 impl Socket {
-    /// Repeats a read or write until it makes progress. The node enforces timeouts, and may exceed them to
-    /// apply a large commit, so this gives up only if the node does not run, as when its process is suspended.
+    /// Repeats a read or write until it makes progress. The node enforces timeouts, and may exceed
+    /// them to apply a large commit, so this gives up only if the node does not run, as when its
+    /// process is suspended.
     fn wait_for<T>(&mut self, mut step: impl FnMut(&mut Self) -> io::Result<T>) -> io::Result<T> {
         let mut silence = Duration::ZERO;
         while silence < self.timeout + GRACE_TIME {

@@ -1,8 +1,8 @@
-//! The `sqlite3_io_methods` (<https://www.sqlite.org/c3ref/io_methods.html>) of a replicated database
-//! and of its private WAL and journal.
+//! The `sqlite3_io_methods` (<https://www.sqlite.org/c3ref/io_methods.html>) of a replicated
+//! database and of its private WAL and journal.
 //!
-//! SQLite calls the methods of one connection's files from one thread at a time, with valid pointers
-//! and with buffers of the sizes that it states. All unsafe code here relies on that.
+//! SQLite calls the methods of one connection's files from one thread at a time, with valid
+//! pointers and with buffers of the sizes that it states. All unsafe code here relies on that.
 
 use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int, c_void};
@@ -20,8 +20,8 @@ use crate::prediction::Prediction;
 use crate::spool::Spool;
 
 thread_local! {
-    /// While the busy handler runs, how long it has asked to sleep. That time is spent in the queue for
-    /// the write lock instead, so that the wait ends as soon as the lock is granted.
+    /// While the busy handler runs, how long it has asked to sleep. That time is spent in the queue
+    /// for the write lock instead, so that the wait ends as soon as the lock is granted.
     pub(crate) static DEFERRED_SLEEP: Cell<Option<Duration>> = const { Cell::new(None) };
 }
 
@@ -119,7 +119,8 @@ impl Handle {
     /// The main database of `db`, if it is replicated.
     ///
     /// # Safety
-    /// `db` must be open and belong to the SQLite of `file_control`. Otherwise as [`Handle::database`].
+    /// `db` must be open and belong to the SQLite of `file_control`. Otherwise as
+    /// [`Handle::database`].
     pub(crate) unsafe fn main_of<'a>(
         file_control: FileControl,
         db: *mut sqlite3,
@@ -169,7 +170,8 @@ unsafe fn on_database(
 /// The database file of a [`File::Wal`].
 ///
 /// # Safety
-/// SQLite must be calling that WAL. Its database file outlives it, and is then not in a call of its own.
+/// SQLite must be calling that WAL. Its database file outlives it, and is then not in a call of its
+/// own.
 unsafe fn owner_of_wal<'a>(database: *mut sqlite3_file) -> Result<&'a mut DatabaseFile, c_int> {
     // SAFETY: see above.
     unsafe { Handle::database(database) }.map(|(file, _)| file).ok_or(ffi::SQLITE_IOERR)

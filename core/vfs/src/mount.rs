@@ -121,8 +121,8 @@ impl FromStr for Options {
 }
 
 impl Mount {
-    /// The mount of the data directory `dir`, which must be canonical. The VFS uses it for as long as
-    /// a connection lives, or the result lives and is not [closed](Mount::close).
+    /// The mount of the data directory `dir`, which must be canonical. The VFS uses it for as long
+    /// as a connection lives, or the result lives and is not [closed](Mount::close).
     ///
     /// # Errors
     /// The places cannot be read, or one of the [`Variables`] is malformed.
@@ -160,7 +160,8 @@ impl Mount {
         Ok(mount)
     }
 
-    /// Undoes one [`Mount::open`], so that a closed node's files are plain ones for this process again.
+    /// Undoes one [`Mount::open`], so that a closed node's files are plain ones for this process
+    /// again.
     pub fn close(&self) {
         if self.users.fetch_sub(1, SeqCst) == 1 {
             self.cache.get().lock().memory = None;
@@ -239,7 +240,8 @@ impl Mount {
         let dir = resolve(Path::new(&dir));
         if SharedMemory::open(&dir).is_err() {
             let message = format!(
-                "{DIRECTORY_VARIABLE} must name the data directory of a node that this user can read, but is {}",
+                "{DIRECTORY_VARIABLE} must name the data directory of a node that this user can \
+                 read, but is {}",
                 dir.display()
             );
             return Err(Error::new(ErrorCode::ConfigDatabases, message));
@@ -247,8 +249,8 @@ impl Mount {
         Mount::open(&dir).map(Some)
     }
 
-    /// Decides which nodes the extension serves: that of the environment and those of this process, or
-    /// else any that it [discovers](Mount::discover).
+    /// Decides which nodes the extension serves: that of the environment and those of this process,
+    /// or else any that it [discovers](Mount::discover).
     pub(crate) fn prepare_extension() -> Result<()> {
         let named = Mount::from_environment()?;
         let _no_fork = ForkGuard::new();
@@ -257,8 +259,8 @@ impl Mount {
         Ok(())
     }
 
-    /// As [`Mount::find`] for a database that is being `opened`, and resolves to `path`. This follows
-    /// links, and may open the mount of a node in another process, for good.
+    /// As [`Mount::find`] for a database that is being `opened`, and resolves to `path`. This
+    /// follows links, and may open the mount of a node in another process, for good.
     ///
     /// # Errors
     /// There is such a node, but its places or links cannot be read.

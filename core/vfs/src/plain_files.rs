@@ -1,8 +1,9 @@
 //! Tells the node about the databases outside its places, which the next VFS handles.
 //!
-//! Such a file may be a replicated one that was just renamed, and that the node must complete before it
-//! is read. And if the application writes to it, the node warns that it is not replicated, or adopts it
-//! once it is renamed into a place. Only the first write passes through here.
+//! Such a file may be a replicated one that was just renamed, and that the node must complete
+//! before it is read. And if the application writes to it, the node warns that it is not
+//! replicated, or adopts it once it is renamed into a place. Only the first write passes through
+//! here.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 
@@ -11,7 +12,8 @@ use rusqlite::ffi::{self, sqlite3_file, sqlite3_int64, sqlite3_io_methods};
 use crate::methods::guard;
 use crate::mount::Mount;
 
-/// Follows the next VFS's data in a `sqlite3_file`, whose `pMethods` points here until the first write.
+/// Follows the next VFS's data in a `sqlite3_file`, whose `pMethods` points here until the first
+/// write.
 #[repr(C)]
 struct Watch {
     methods: sqlite3_io_methods,
@@ -30,11 +32,12 @@ fn offset_of_watch(next_size: c_int) -> usize {
     (next_size as usize).next_multiple_of(align_of::<Watch>())
 }
 
-/// Reports a database that the next VFS has just opened, and arranges to report the first write to it
-/// or to its WAL.
+/// Reports a database that the next VFS has just opened, and arranges to report the first write to
+/// it or to its WAL.
 ///
 /// # Safety
-/// The arguments must be those of a successful `xOpen`, and `file` must have [`size_with_watch`] bytes.
+/// The arguments must be those of a successful `xOpen`, and `file` must have [`size_with_watch`]
+/// bytes.
 pub(crate) unsafe fn watch(
     file: *mut sqlite3_file,
     next_size: c_int,
@@ -69,7 +72,8 @@ unsafe extern "C" fn first_write(
     len: c_int,
     offset: sqlite3_int64,
 ) -> c_int {
-    // SAFETY: only the methods of a `Watch` have this function. The arguments are passed on unchanged.
+    // SAFETY: only the methods of a `Watch` have this function. The arguments are passed on
+    // unchanged.
     unsafe {
         let Watch { original, name, is_wal, .. } = (*file).pMethods.cast::<Watch>().read();
         (*file).pMethods = original;

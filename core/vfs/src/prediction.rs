@@ -1,7 +1,7 @@
 //! [`Prediction`]: whether a transaction that has just begun to read will write.
 //!
-//! SQLite asks for the write lock only after it has taken its snapshot, which is stale by the time the
-//! lock is granted. So a transaction that will probably write takes the lock first.
+//! SQLite asks for the write lock only after it has taken its snapshot, which is stale by the time
+//! the lock is granted. So a transaction that will probably write takes the lock first.
 
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::atomic::AtomicU8;
@@ -11,8 +11,8 @@ use quorumlite_base::sql::{after_blanks, is_one_of, tokens};
 
 use crate::api::Running;
 
-/// Saturating counters, by a hash of a transaction's first statement. A write counts for more than a
-/// read, because a needless lock costs less than a failed transaction.
+/// Saturating counters, by a hash of a transaction's first statement. A write counts for more than
+/// a read, because a needless lock costs less than a failed transaction.
 static COUNTERS: [AtomicU8; 4096] = [const { AtomicU8::new(0) }; 4096];
 const WRITE_WEIGHT: u8 = 2;
 const MAX_COUNT: u8 = 3;
@@ -20,8 +20,8 @@ const MAX_COUNT: u8 = 3;
 #[derive(Default)]
 pub(crate) struct Prediction {
     pub(crate) writes: bool,
-    /// SQLite runs `CREATE … IF NOT EXISTS` and `DROP … IF EXISTS` as reads if they have nothing to do.
-    /// No commit confirms them then, so they need a current snapshot.
+    /// SQLite runs `CREATE … IF NOT EXISTS` and `DROP … IF EXISTS` as reads if they have nothing to
+    /// do. No commit confirms them then, so they need a current snapshot.
     pub(crate) changes_schema: bool,
     counter: Option<&'static AtomicU8>,
 }
@@ -35,7 +35,8 @@ impl Prediction {
         let text = after_blanks(str::from_utf8(sql).unwrap_or_default());
         let changes_schema = changes_schema(text);
         if !is_read_only {
-            // `PRAGMA journal_mode` counts as a write, and many applications run it for each connection.
+            // `PRAGMA journal_mode` counts as a write, and many applications run it for each
+            // connection.
             let writes =
                 !tokens(text).next().is_some_and(|verb| verb.eq_ignore_ascii_case("PRAGMA"));
             return Prediction { writes, changes_schema, counter: None };

@@ -1,5 +1,5 @@
-//! The clock and the random numbers of SQL. A statement of an optimistic transaction runs twice, and
-//! gets the same ones both times.
+//! The clock and the random numbers of SQL. A statement of an optimistic transaction runs twice,
+//! and gets the same ones both times.
 
 use std::cell::RefCell;
 use std::time::UNIX_EPOCH;

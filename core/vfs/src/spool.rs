@@ -46,7 +46,8 @@ impl Spool {
         Ok(())
     }
 
-    /// Fills `buffer` from `offset`, with zeros beyond the end. Returns whether it did not reach that.
+    /// Fills `buffer` from `offset`, with zeros beyond the end. Returns whether it did not reach
+    /// that.
     pub(crate) fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<bool> {
         let present = self.len.saturating_sub(offset).min(buffer.len() as u64) as usize;
         let (wanted, beyond) = buffer.split_at_mut(present);

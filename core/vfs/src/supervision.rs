@@ -35,8 +35,8 @@ impl Mount {
         Ok(client)
     }
 
-    /// Lets the cluster adopt the files that were there before a place was replicated. Returns why the
-    /// application must still wait, if it must. The call should then be repeated.
+    /// Lets the cluster adopt the files that were there before a place was replicated. Returns why
+    /// the application must still wait, if it must. The call should then be repeated.
     ///
     /// # Errors
     /// `Config` (`CONFIG_DATABASES`) if the members' places give one file two names; the node or a
@@ -45,8 +45,8 @@ impl Mount {
         Ok(self.call(Call::CompareFiles(Empty {}), env::FOREVER)?.waits_for)
     }
 
-    /// Replicates every SQLite file in this machine's places that the cluster does not have, whatever
-    /// the other machines have. Returns their names.
+    /// Replicates every SQLite file in this machine's places that the cluster does not have,
+    /// whatever the other machines have. Returns their names.
     ///
     /// # Errors
     /// The node cannot be reached, or a file was not adopted.
@@ -54,8 +54,8 @@ impl Mount {
         Ok(self.call(Call::AdoptFiles(Empty {}), env::FOREVER)?.adopted)
     }
 
-    /// Makes the private file `copy` the database `name`, which need not exist or be readable. Returns
-    /// the log index.
+    /// Makes the private file `copy` the database `name`, which need not exist or be readable.
+    /// Returns the log index.
     ///
     /// # Errors
     /// Those of a commit.
@@ -68,7 +68,8 @@ impl Mount {
         Ok(self.call(Call::Load(load), options.timeout)?.index)
     }
 
-    /// Tells the node what is about to run here, once it has dealt with all earlier changes to files.
+    /// Tells the node what is about to run here, once it has dealt with all earlier changes to
+    /// files.
     ///
     /// # Errors
     /// The node cannot be reached within `timeout`, or a leftover file cannot be set aside.
@@ -94,7 +95,8 @@ impl Mount {
     /// Whether the node says that the file `name` is not replicated, and leaves it so for a reader.
     pub(crate) fn is_unreplicated(&self, name: &str) -> bool {
         let paths = self.places.paths(name);
-        // The VFS hides the journals in its places, so SQLite would read a half-written transaction.
+        // The VFS hides the journals in its places, so SQLite would read a half-written
+        // transaction.
         if paths.checksums.exists()
             || !paths.database.is_file()
             || may_have_hot_journal(&paths.database)

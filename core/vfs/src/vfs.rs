@@ -1,8 +1,8 @@
-//! The `sqlite3_vfs` (<https://www.sqlite.org/c3ref/vfs.html>): it decides which files are replicated,
-//! and passes all other work on.
+//! The `sqlite3_vfs` (<https://www.sqlite.org/c3ref/vfs.html>): it decides which files are
+//! replicated, and passes all other work on.
 //!
-//! SQLite calls its methods with the registered pointer, and with valid strings and buffers. All unsafe
-//! code here relies on that.
+//! SQLite calls its methods with the registered pointer, and with valid strings and buffers. All
+//! unsafe code here relies on that.
 
 use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_void};
@@ -78,8 +78,8 @@ macro_rules! forward {
 
 /// Registers the VFS with the SQLite of `api`, unless it has it already. Returns a result code.
 ///
-/// Another library may have registered its own copy of this code, for its own nodes. The later one then
-/// passes the other files on to it.
+/// Another library may have registered its own copy of this code, for its own nodes. The later one
+/// then passes the other files on to it.
 pub(crate) fn register(api: Api, using: Use) -> c_int {
     #[cfg(windows)]
     quorumlite_base::host::system::pin_library();
@@ -159,7 +159,8 @@ static OPEN: Option<Open> = Some(open);
 /// # Safety
 /// `find` must be `sqlite3_vfs_find`.
 unsafe fn find_own(find: FindVfs) -> Option<*mut sqlite3_vfs> {
-    // SAFETY: the list consists of registered VFSs, and ours comes at or after the first with our name.
+    // SAFETY: the list consists of registered VFSs, and ours comes at or after the first with our
+    // name.
     unsafe {
         let mut list =
             std::iter::successors(find(NAME.as_ptr()).as_mut(), |vfs| vfs.pNext.as_mut());
@@ -238,7 +239,8 @@ pub(crate) fn path_of(bytes: &[u8]) -> Option<&Path> {
 /// As for [`find`].
 unsafe fn is_private(name: *const c_char) -> bool {
     thread_local! {
-      /// The last database that was found. With a rollback journal, SQLite asks twice for each transaction.
+      /// The last database that was found. With a rollback journal, SQLite asks twice for each
+      /// transaction.
       static LAST: RefCell<(Vec<u8>, Weak<Mount>)> = const { RefCell::new((Vec::new(), Weak::new())) };
     }
     // SAFETY: see above.
@@ -307,7 +309,8 @@ unsafe extern "C" fn open(
                         |parameter: &CStr| (api.uri_boolean)(name, parameter.as_ptr(), 0) != 0;
                     let file = open_database(mount, database, flags, has)?;
                     if was_made_default.load(SeqCst) {
-                        // `sqlite3_shutdown` may have removed it. SQLite runs it after it has opened the file.
+                        // `sqlite3_shutdown` may have removed it. SQLite runs it after it has
+                        // opened the file.
                         (api.auto_extension)(init_connection);
                     }
                     File::Database(

@@ -47,12 +47,15 @@ fn generated_commits_replay_with_every_action() {
                     format!("INSERT INTO team VALUES ({id}, ifnull({depth}, 0) + 1, {up})"),
                     format!("INSERT INTO team VALUES ({id}, 0, {id})"),
                     format!("UPDATE team SET up = {up} WHERE id = {team} AND depth > {depth}"),
-                    format!("UPDATE user SET team = {up} WHERE team = {team}; DELETE FROM team WHERE id = {team}"),
+                    format!("UPDATE user SET team = {up} WHERE team = {team}; DELETE FROM team \
+                             WHERE id = {team}"),
                     format!("INSERT INTO user VALUES ({id}, char({n} + 65), 1, {team})"),
                     format!("REPLACE INTO user VALUES ({id}, char({n} + 97), 1, {team})"),
-                    format!("UPDATE user SET mail = char({n} + 97) WHERE id = {user} AND lower(mail) > char({n} + 97)"),
+                    format!("UPDATE user SET mail = char({n} + 97) WHERE id = {user} AND \
+                             lower(mail) > char({n} + 97)"),
                     format!("UPDATE user SET is_active = 0 WHERE id = {user}"),
-                    format!("UPDATE post SET user = {other} WHERE user = {user}; DELETE FROM user WHERE id = {user}"),
+                    format!("UPDATE post SET user = {other} WHERE user = {user}; DELETE FROM user \
+                             WHERE id = {user}"),
                     format!("REPLACE INTO post VALUES ({n}, {m}, {user})"),
                     format!("UPDATE post SET slug = -1 WHERE slug = {n}; UPDATE post SET slug = {n} WHERE slug = {m};
                         UPDATE post SET slug = {m} WHERE slug = -1"),
@@ -100,10 +103,12 @@ fn only_a_cycle_splits_an_update() {
 fn commits_beyond_the_memory_limit_replay() {
     for sql in [
         "DELETE FROM post; DELETE FROM user; DELETE FROM team",
-        "INSERT INTO team VALUES (4, 0, 1), (5, 0, 4); UPDATE user SET team = 5; DELETE FROM team WHERE id IN (2, 3)",
+        "INSERT INTO team VALUES (4, 0, 1), (5, 0, 4); UPDATE user SET team = 5; DELETE FROM team \
+         WHERE id IN (2, 3)",
         "UPDATE user SET mail = mail || 'x'",
         "REPLACE INTO post VALUES (1, 'q', 1), (2, 'p', 2)",
-        "DELETE FROM post WHERE id = 1; REPLACE INTO user VALUES (7, 'A', 1, 3); INSERT INTO post VALUES (3, 'p', 7)",
+        "DELETE FROM post WHERE id = 1; REPLACE INTO user VALUES (7, 'A', 1, 3); INSERT INTO post \
+         VALUES (3, 'p', 7)",
     ] {
         replay(300, sql);
     }

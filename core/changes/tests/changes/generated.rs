@@ -67,7 +67,8 @@ fn change_schema(conn: &Connection, rng: &mut Rng) {
         7 => format!("ALTER TABLE {t} DROP {x}"),
         8 => format!("ALTER TABLE {t} RENAME {x} TO z"),
         9 => format!(
-            "ALTER TABLE {t} RENAME TO n; ALTER TABLE {u} RENAME TO {t}; ALTER TABLE n RENAME TO {u}"
+            "ALTER TABLE {t} RENAME TO n; ALTER TABLE {u} RENAME TO {t}; ALTER TABLE n RENAME TO \
+             {u}"
         ),
         10 => format!(
             "CREATE TABLE n{definition}; INSERT OR IGNORE INTO n(k, v, w) SELECT k, v, w FROM {t};

@@ -49,8 +49,8 @@ pub fn find_extension() -> Result<PathBuf> {
     };
     candidates.iter().find_map(|path| quorumlite::host::canonicalize(path).ok()).ok_or_else(|| {
         let message = format!(
-            "the extension {} is missing: copy it from the tool's archive, or build it with `cargo build \
-             --release -p quorumlite-extension` and set {EXTENSION} to its path",
+            "the extension {} is missing: copy it from the tool's archive, or build it with \
+             `cargo build --release -p quorumlite-extension` and set {EXTENSION} to its path",
             candidates[0].display()
         );
         Error::new(ErrorCode::ConfigDatabases, message)

@@ -221,7 +221,8 @@ impl Shell {
         }
         if !replace && !self.texts(schema::TABLES, "%")?.is_empty() {
             return Err(Failure::usage(
-                "this replaces the database in the whole cluster: use .restore --replace FILE to confirm",
+                "this replaces the database in the whole cluster: use .restore --replace FILE to \
+                 confirm",
             ));
         }
         let loaded = self.wait(self.node.load(file, LoadOptions::default()))?;
@@ -371,7 +372,8 @@ fn switch(word: &str) -> Result<bool, Failure> {
 fn unknown(name: &str) -> Failure {
     if name == "open" {
         return Failure::usage(
-            "there is no .open: .use NAME chooses another of the node's databases, and .restore FILE fills one from an SQLite file",
+            "there is no .open: .use NAME chooses another of the node's databases, and .restore \
+             FILE fills one from an SQLite file",
         );
     }
     Failure::usage(format!("unknown command: \".{name}\". Enter \".help\" for help"))

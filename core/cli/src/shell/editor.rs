@@ -185,8 +185,9 @@ impl Completion {
     /// Table, index and column names. They are read outside the session, so that its transaction
     /// takes no snapshot.
     fn names(&self) -> Vec<String> {
-        const NAMES: &str = "SELECT name FROM sqlite_schema UNION SELECT c.name \
-             FROM sqlite_schema AS s, pragma_table_info(s.name) AS c WHERE s.type IN ('table', 'view')";
+        const NAMES: &str = "SELECT name FROM sqlite_schema UNION SELECT c.name FROM \
+                             sqlite_schema AS s, pragma_table_info(s.name) AS c WHERE s.type IN \
+                             ('table', 'view')";
         let options = ReadOptions {
             // Read locally, so that completion never waits for the cluster.
             consistency: Some(Consistency::None),

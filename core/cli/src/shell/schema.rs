@@ -8,8 +8,8 @@ use quorumlite::Value;
 use super::Shell;
 use crate::failure::Failure;
 
-pub const TABLES: &str = "SELECT name FROM sqlite_schema WHERE type IN ('table', 'view') AND name NOT GLOB 'sqlite_*' \
-     AND name LIKE ? ORDER BY 1";
+pub const TABLES: &str = "SELECT name FROM sqlite_schema WHERE type IN ('table', 'view') AND name \
+                          NOT GLOB 'sqlite_*' AND name LIKE ? ORDER BY 1";
 pub const INDEXES: &str =
     "SELECT name FROM sqlite_schema WHERE type = 'index' AND tbl_name LIKE ? ORDER BY 1";
 const SCHEMA: &str = "SELECT sql FROM sqlite_schema WHERE sql NOT NULL AND tbl_name LIKE ?";

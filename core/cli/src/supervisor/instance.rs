@@ -145,7 +145,8 @@ impl Running {
                     let Some(status) = exited else { break };
                     self.exited = Some((status, Instant::now()));
                     if self.tree.watchdog_has_expired() && self.end.is_none() {
-                        let reason = "`run` was suspended or blocked by its disk, and may have been replaced";
+                        let reason = "`run` was suspended or blocked by its disk, and may have \
+                                      been replaced";
                         say(format!("standby: the command was killed, because {reason}")).await;
                         self.end = Some(End::Yielded { reason: reason.into(), is_move: false });
                     }

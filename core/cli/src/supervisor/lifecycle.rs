@@ -253,10 +253,9 @@ impl Backoff {
         say(format!("standby: {reason} after {ran:.1} s; it may run here again in {pause} s"))
             .await;
         if self.failures > 1 && !std::mem::replace(&mut self.has_hinted, true) {
-            say(
-                "warning: the command keeps ending or failing to start, and is retried for as long as \
-                 `run` lives. The output above should say why. If it is meant to end, as a migration is, use --once",
-            )
+            say("warning: the command keeps ending or failing to start, and is retried for as \
+                 long as `run` lives. The output above should say why. If it is meant to end, as \
+                 a migration is, use --once")
             .await;
         }
     }

@@ -60,8 +60,8 @@ async fn choose_target(node: &Node, wanted: Option<String>) -> Result<String, Fa
         return Err(Error::new(ErrorCode::NotReady, reason).into());
     }
     let Some(active) = status.active_node else {
-        let message = "there is no single active instance: the application must run under `quorumlite run` in a \
-                       cluster, with --instances one";
+        let message = "there is no single active instance: the application must run under \
+                       `quorumlite run` in a cluster, with --instances one";
         return Err(Failure::usage(message));
     };
     let standbys = members.into_iter().filter(is_standby).map(|member| member.node_id);

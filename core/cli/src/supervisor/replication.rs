@@ -193,7 +193,8 @@ fn refuse_older(dir: &Path) -> Result<()> {
     check_format(dir).map_err(|error| {
         error.with_message(format!(
             "{} was written by Quorumlite 0.2, and the file beside it is outdated; nothing was \
-             changed. Run `quorumlite eject FILE` with version 0.2, which writes the data to the file",
+             changed. Run `quorumlite eject FILE` with version 0.2, which writes the data to the \
+             file",
             dir.display()
         ))
     })

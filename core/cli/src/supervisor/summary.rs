@@ -40,9 +40,9 @@ pub async fn print(
     .await;
     if is_new && status.members.len() == 1 && !has_peers {
         say(format!(
-            "warning: this is a new cluster, because neither QUORUMLITE_JOIN nor QUORUMLITE_PEERS is \
-             set. If this machine belongs to an existing cluster, stop it, remove {dir} and the new \
-             database files, and set QUORUMLITE_JOIN"
+            "warning: this is a new cluster, because neither QUORUMLITE_JOIN nor QUORUMLITE_PEERS \
+             is set. If this machine belongs to an existing cluster, stop it, remove {dir} and \
+             the new database files, and set QUORUMLITE_JOIN"
         ))
         .await;
     }

@@ -5,7 +5,8 @@
 //!
 //! - A process of the command has the file open for reading and writing. The VFS only reads it.
 //! - Somebody has created its rollback journal. That of the VFS is private.
-//! - Somebody has closed it and its WAL after opening both for writing. The node also closes the checksums.
+//! - Somebody has closed it and its WAL after opening both for writing. The node also closes the
+//!   checksums.
 //!
 //! The last two come from inotify, and so cover programs that end at once.
 
@@ -35,9 +36,10 @@ const MAX_SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 /// All programs of a user share the limit on watches.
 const MAX_FOLDERS: usize = 2000;
 
-const WAY_OUT: &str = "Start the program with `quorumlite run`. If you did, its SQLite is linked statically, \
-    translated to Go, encrypted or older than 3.32: build the program with the system's SQLite, load the \
-    extension `quorumlite` in it, or use the HTTP API";
+const WAY_OUT: &str = "Start the program with `quorumlite run`. If you did, its SQLite is linked \
+                       statically, translated to Go, encrypted or older than 3.32: build the \
+                       program with the system's SQLite, load the extension `quorumlite` in it, \
+                       or use the HTTP API";
 
 pub struct Watcher {
     mount: Arc<Mount>,
@@ -134,8 +136,8 @@ impl Watcher {
             Err(error) if error.code() == ErrorCode::SQLITE_NOTADB => {
                 let path = self.mount.places().paths(name).database;
                 Err(format!(
-                    "{} is not replicated, because it is encrypted or damaged: remove the key, leave the file \
-                     out of --database, or use the HTTP API",
+                    "{} is not replicated, because it is encrypted or damaged: remove the key, \
+                     leave the file out of --database, or use the HTTP API",
                     path.display()
                 ))
             }
@@ -149,8 +151,9 @@ impl Watcher {
         }
         if self.reported.entry(name.to_owned()).or_default().insert(program.to_owned()) {
             print_error(format_args!(
-                "quorumlite: warning: {program} has opened {} for writing without Quorumlite. It can read, \
-                 but its writes fail with \"database is locked\", or are not replicated at once. {WAY_OUT}",
+                "quorumlite: warning: {program} has opened {} for writing without Quorumlite. It \
+                 can read, but its writes fail with \"database is locked\", or are not replicated \
+                 at once. {WAY_OUT}",
                 self.mount.places().paths(name).database.display()
             ));
         }
@@ -294,7 +297,8 @@ fn is_kept(path: &Path) -> bool {
 
 fn lost_writes(kept: &Path) -> String {
     format!(
-        "the writes of a program without Quorumlite are not replicated, and are only in {}. {WAY_OUT}",
+        "the writes of a program without Quorumlite are not replicated, and are only in {}. \
+         {WAY_OUT}",
         kept.display()
     )
 }

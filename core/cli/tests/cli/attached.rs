@@ -99,7 +99,8 @@ fn either_side_may_end_at_any_time() {
     // The killed shell's write lock is released.
     let (left, mut input) = shell(home.path(), "BEGIN; INSERT INTO t VALUES (2);");
     assert_eq!(served.end(Signal::SIGKILL), None);
-    // Neither the stale socket nor the shell prevents a restart, after which its transaction continues.
+    // Neither the stale socket nor the shell prevents a restart, after which its transaction
+    // continues.
     let served = serve(home.path(), "--node-id app");
     writeln!(input, "COMMIT;\nINSERT INTO t VALUES (3);").expect("it reads");
     drop(input);

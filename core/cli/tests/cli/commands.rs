@@ -220,7 +220,8 @@ fn every_command_has_help() {
     assert_eq!(count, 26 + usize::from(cfg!(feature = "http")));
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
-    // The program itself and the eight actions of `databases`, `feeds` and `tokens` also have pages.
+    // The program itself and the eight actions of `databases`, `feeds` and `tokens` also have
+    // pages.
     assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 9);
     assert!(outcome(&run(quorumlite("man"), "")).1.contains("Exit status"));
     let (status, _, err) = outcome(&run(quorumlite("status --json"), ""));

@@ -26,7 +26,8 @@ fn succeed(home: &Path, arguments: &str, input: &str) -> String {
     out
 }
 
-/// A folder with the plain files `data/a.db` and `data/b.db`, which have their name in the table `t`.
+/// A folder with the plain files `data/a.db` and `data/b.db`, which have their name in the table
+/// `t`.
 fn plain_files() -> TempDir {
     let home = tempfile::tempdir().expect("a directory");
     fs::create_dir(home.path().join("data")).expect("a directory");

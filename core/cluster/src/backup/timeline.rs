@@ -40,7 +40,8 @@ impl BackupWriter {
         if is_standalone && (is_copy || shared.is_none()) {
             let origin = self.fork(file.timeline(), &catalog, shared, opened_at).await?;
             let Some(origin) = origin else { return Ok(None) };
-            tracing::warn!(%origin, "this directory was copied or moved: its backups go to a new folder");
+            tracing::warn!(%origin, "this directory was copied or moved: its backups go to a new \
+                                     folder");
             catalog = catalog.only(&origin.timeline);
             file.origin = Some(origin);
             self.save(&file).await?;

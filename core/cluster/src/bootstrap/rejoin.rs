@@ -83,7 +83,8 @@ impl Rejoin {
             () = abandoned => return Err(Error::closed()),
         };
         let (role, addresses) = decision.map_err(|advice| damage.clone().with_advice(advice))?;
-        tracing::error!(error = %damage, "discarding this node's damaged files and rejoining the cluster");
+        tracing::error!(error = %damage, "discarding this node's damaged files and rejoining the \
+                                          cluster");
         let text = format!("{}\n{}\n{}", hex(&random_id()?), role.as_str(), addresses.join("\n"));
         self.identity.save_file(REJOIN_MARKER, &text, true)?;
         self.blocking(Rejoin::prepare).await?;

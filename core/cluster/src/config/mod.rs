@@ -179,8 +179,8 @@ impl Config {
         self
     }
 
-    /// Whether the node is a voter, or a learner that keeps a replica without voting. A learner with
-    /// `join` and without `listen` is a dial-out replica, which accepts no connections.
+    /// Whether the node is a voter, or a learner that keeps a replica without voting. A learner
+    /// with `join` and without `listen` is a dial-out replica, which accepts no connections.
     pub fn role(mut self, role: Role) -> Self {
         self.role = role;
         self
@@ -201,14 +201,15 @@ impl Config {
     }
 
     /// The size in bytes that the Raft log may reach before its applied and durable entries are
-    /// purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is used.
+    /// purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
+    /// used.
     pub fn max_log_bytes(mut self, bytes: u64) -> Self {
         self.max_log_bytes = bytes;
         self
     }
 
-    /// How often this node scrubs its files: from one second to one day, which is the default. It then
-    /// verifies all pages in the background, and repairs damaged ones from another node.
+    /// How often this node scrubs its files: from one second to one day, which is the default. It
+    /// then verifies all pages in the background, and repairs damaged ones from another node.
     pub fn check_interval(mut self, interval: Duration) -> Self {
         self.check_interval = interval;
         self
@@ -360,8 +361,8 @@ impl Config {
         self
     }
 
-    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the statements of
-    /// this handle and of its HTTP server.
+    /// Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
+    /// statements of this handle and of its HTTP server.
     pub fn rqlite_defaults(mut self, enabled: bool) -> Self {
         self.rqlite_defaults = enabled;
         self
@@ -388,9 +389,9 @@ impl Config {
         self
     }
 
-    /// The limit in bytes for the size of each database. Writes that would make one larger fail with
-    /// `SQLITE_FULL`; deleting still works, and makes room for others. The leader's value applies. By
-    /// default there is no limit.
+    /// The limit in bytes for the size of each database. Writes that would make one larger fail
+    /// with `SQLITE_FULL`; deleting still works, and makes room for others. The leader's value
+    /// applies. By default there is no limit.
     pub fn max_database_bytes(mut self, bytes: u64) -> Self {
         self.max_database_bytes = Some(bytes);
         self
@@ -420,8 +421,8 @@ impl Config {
         self
     }
 
-    /// The database that this handle or connection uses, which must exist. The default is `main`, or on a
-    /// device whose token does not cover that, the first database that the token names.
+    /// The database that this handle or connection uses, which must exist. The default is `main`,
+    /// or on a device whose token does not cover that, the first database that the token names.
     pub fn database(mut self, name: impl Into<String>) -> Self {
         self.database = Some(name.into());
         self

@@ -1,4 +1,5 @@
-//! Checks the options of a [`Config`], and hashes them for comparison with those of other processes.
+//! Checks the options of a [`Config`], and hashes them for comparison with those of other
+//! processes.
 
 use quorumlite_base::address::{split_address, validate_node_id};
 use quorumlite_base::error::{Error, ErrorCode, Result};
@@ -63,7 +64,8 @@ impl Config {
     /// Checks every option by itself and against the others.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`](quorumlite_base::error::ErrorKind::Config) with a message that says how to fix it.
+    /// [`ErrorKind::Config`](quorumlite_base::error::ErrorKind::Config) with a message that says
+    /// how to fix it.
     pub fn validate(&self) -> Result<()> {
         self.parsed_token()?;
         let security = self.security()?;
@@ -191,7 +193,8 @@ impl Config {
                 } else if option != "join" {
                     return Err(Error::invalid(format!(
                         "{address} resolves to several nodes, and DNS may give each a different \
-                                 answer: peers needs one address for each node; use service names only in join"
+                         answer: peers needs one address for each node; use service names only in \
+                         join"
                     )));
                 }
             }

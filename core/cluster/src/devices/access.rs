@@ -19,7 +19,8 @@ use crate::proto::Method;
 use crate::replica::Replica;
 use quorumlite_consensus::not_ready;
 
-/// A further connection with the same token closes the oldest, which a network change may have left.
+/// A further connection with the same token closes the oldest, which a network change may have
+/// left.
 const MAX_CONNECTIONS: usize = 8;
 /// The client IDs that a device may use in one [`CLIENT_WINDOW`]. Each takes a place in the
 /// deduplication table, from which a flood would evict other clients while they retry.
@@ -74,8 +75,8 @@ impl DeviceAccess {
         authorize(device, &token, method, body, &|client| self.count_client(device, client))
     }
 
-    /// Checks a request again once its answer is ready. That must have nothing that was written after the
-    /// token was revoked, or after its database was dropped and another one got the name.
+    /// Checks a request again once its answer is ready. That must have nothing that was written
+    /// after the token was revoked, or after its database was dropped and another one got the name.
     pub(crate) async fn confirm(&self, device: &Device, method: Method, body: Bytes) -> Result<()> {
         if method == Method::FetchDatabase {
             let index = self.replica.memory().visible_index.load(Ordering::SeqCst);
@@ -85,7 +86,8 @@ impl DeviceAccess {
         self.authorize(device, method as u32, body).map(drop)
     }
 
-    /// Registers a connection. The future completes when it must close, and does not keep the node alive.
+    /// Registers a connection. The future completes when it must close, and does not keep the node
+    /// alive.
     pub(crate) fn ended(self: &Arc<Self>, device: Device) -> impl Future<Output = ()> + use<> {
         let mut evicted = self.register(&device);
         let access = Arc::downgrade(self);
@@ -124,7 +126,8 @@ impl DeviceAccess {
         let clients = recent.by_device.entry(device.id).or_default();
         if clients.len() == MAX_CLIENTS && !clients.contains(&client) {
             let message = format!(
-                "more than {MAX_CLIENTS} processes have written with this token in a minute; try again later"
+                "more than {MAX_CLIENTS} processes have written with this token in a minute; try \
+                 again later"
             );
             return Err(Error::new(ErrorCode::BusyLimit, message));
         }

@@ -1,7 +1,8 @@
 //! Decides each request of a device, at the member that it has dialled.
 //!
 //! Members trust each other, so a request that passes is rebuilt from the fields that a device may
-//! set. The patterns are exhaustive: a new method or field does not compile until it is decided here.
+//! set. The patterns are exhaustive: a new method or field does not compile until it is decided
+//! here.
 
 use bytes::Bytes;
 use prost::Message;

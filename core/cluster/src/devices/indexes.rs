@@ -1,7 +1,8 @@
 //! Lowers the log indexes in the answers to a device.
 //!
-//! A device waits until it has applied the index of each answer, but it gets only the commits of its own
-//! databases. Once the member has applied an index, the last of those commits stands for it.
+//! A device waits until it has applied the index of each answer, but it gets only the commits of
+//! its own databases. Once the member has applied an index, the last of those commits stands for
+//! it.
 
 use std::time::Duration;
 

@@ -47,7 +47,8 @@ impl Tokens {
             || databases.iter().any(String::is_empty)
         {
             return Err(Error::invalid(
-                "databases must have 1 to 256 names or patterns, of 8 KiB in all: use a pattern such as \"team/*\" for more",
+                "databases must have 1 to 256 names or patterns, of 8 KiB in all: use a pattern \
+                 such as \"team/*\" for more",
             ));
         }
         if expires.is_some_and(|lifetime| lifetime.is_zero() || lifetime > MAX_LIFETIME) {
@@ -111,7 +112,8 @@ impl Tokens {
 fn check_name(name: &str) -> Result<()> {
     if validate_node_id(name).is_err() || name.starts_with('.') {
         return Err(Error::invalid(
-            "a token's name must have 1 to 64 ASCII letters, digits, '_', '-' or '.', and not begin with '.'",
+            "a token's name must have 1 to 64 ASCII letters, digits, '_', '-' or '.', and not \
+             begin with '.'",
         ));
     }
     Ok(())

@@ -124,9 +124,9 @@ impl DataDirectory {
             return Ok(());
         }
         let message = format!(
-            "{} was written by Quorumlite 0.2, whose directories this version cannot open; nothing was \
-             changed. Write a plain backup with 0.2 (`quorumlite backup DIR FILE`), and load it into \
-             a new directory, or pass it as import_file",
+            "{} was written by Quorumlite 0.2, whose directories this version cannot open; \
+             nothing was changed. Write a plain backup with 0.2 (`quorumlite backup DIR FILE`), \
+             and load it into a new directory, or pass it as import_file",
             path.display()
         );
         Err(Error::new(ErrorCode::FormatTooOld, message))
@@ -203,9 +203,9 @@ impl DataDirectory {
         Error::new(
             ErrorCode::CorruptionLog,
             format!(
-                "the log of this node is missing ({} holds no segment of it): move the \
-                 directory {} away and let the node join again. If no other node has the data, restore \
-                 the whole directory from a copy, or start a new cluster from its database with \
+                "the log of this node is missing ({} holds no segment of it): move the directory \
+                 {} away and let the node join again. If no other node has the data, restore the \
+                 whole directory from a copy, or start a new cluster from its database with \
                  recover_lost_quorum",
                 self.path().join("log").display(),
                 self.path().display(),
@@ -305,8 +305,8 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
         Cause::Permission => (
             ErrorCode::ConfigPermission,
             format!(
-                "no permission to use the data directory {path}; run as the user who owns its files, \
-                 or choose one that this user may write to"
+                "no permission to use the data directory {path}; run as the user who owns its \
+                 files, or choose one that this user may write to"
             ),
         ),
         Cause::ReadOnly => (
@@ -332,7 +332,8 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
         cause @ (Cause::Full | Cause::Other) => {
             let advice = cause.advice();
             let message = format!(
-                "the data directory {path} cannot be written: {e}; {advice}, then open the node again"
+                "the data directory {path} cannot be written: {e}; {advice}, then open the node \
+                 again"
             );
             return Error::new(ErrorCode::StorageFailed, message)
                 .with_retryable(false)

@@ -15,8 +15,8 @@ pub(crate) struct FileFaults {
 
 #[derive(Default)]
 pub(crate) struct Findings {
-    /// The databases whose repair has begun. Other problems, such as a file that is about to be adopted,
-    /// are no damage.
+    /// The databases whose repair has begun. Other problems, such as a file that is about to be
+    /// adopted, are no damage.
     pub(crate) damaged: BTreeSet<String>,
     /// What the user must do about each name that was refused. An entry can outlive its cause.
     pub(crate) refused: BTreeMap<String, String>,

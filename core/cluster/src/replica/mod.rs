@@ -96,8 +96,8 @@ impl Replica {
         self.consensus.store().memory()
     }
 
-    /// The unacknowledged commits of the feed `name` after the position `after`: as many as fit into
-    /// `max_bytes` as they are stored, but at least one if there is any. Blocks.
+    /// The unacknowledged commits of the feed `name` after the position `after`: as many as fit
+    /// into `max_bytes` as they are stored, but at least one if there is any. Blocks.
     ///
     /// # Errors
     /// `CONFIG_FEED_UNKNOWN`, `CONFIG_FEED_LOST`; `REPLICA_DAMAGED`; disk errors.
@@ -111,7 +111,8 @@ impl Replica {
         records.into_iter().map(decode).collect()
     }
 
-    /// What to tell the operator if the disk or `max_database_bytes` is nearly used up. Does no I/O.
+    /// What to tell the operator if the disk or `max_database_bytes` is nearly used up. Does no
+    /// I/O.
     pub(crate) fn space_warning(&self) -> Option<String> {
         let paused = self.file_faults.lack_of_space();
         paused.or_else(|| self.consensus.system_database().space_warning()).or_else(|| {
@@ -193,8 +194,8 @@ impl Replica {
         }
     }
 
-    /// Returns the reason once a dial-out replica is suspended, or has tried in vain to connect for a
-    /// call that has `begun`. On other nodes it never returns.
+    /// Returns the reason once a dial-out replica is suspended, or has tried in vain to connect for
+    /// a call that has `begun`. On other nodes it never returns.
     pub(crate) async fn offline_since(&self, begun: Instant) -> Error {
         let Some(uplink) = &self.uplink else { return std::future::pending().await };
         let has_failed = |state: &UplinkState| {
@@ -282,8 +283,8 @@ impl Replica {
             return refusal;
         }
         if self.consensus.disk_hangs() {
-            let message = "this node cannot follow a leader, because its disk is full or does not answer: \
-                           free disk space, or use another node";
+            let message = "this node cannot follow a leader, because its disk is full or does not \
+                           answer: free disk space, or use another node";
             return Error::new(ErrorCode::NoLeader, message);
         }
         let voters: Vec<_> = self.consensus.membership.voter_ids();
@@ -320,8 +321,8 @@ impl Replica {
         }
     }
 
-    /// Like [`Replica::wait_applied`], during startup. A node that has paused for disk space or for a
-    /// repair opens too, and its reads wait.
+    /// Like [`Replica::wait_applied`], during startup. A node that has paused for disk space or for
+    /// a repair opens too, and its reads wait.
     pub(crate) async fn wait_caught_up(&self, index: u64, deadline: Instant) -> Result<()> {
         let mut condition = self.consensus.system_database().health().watch();
         let reached = tokio::select! {
@@ -338,7 +339,8 @@ impl Replica {
         }
     }
 
-    /// Lets the node open although its replay has used up the deadline. Reads wait until `index` is applied.
+    /// Lets the node open although its replay has used up the deadline. Reads wait until `index` is
+    /// applied.
     ///
     /// # Errors
     /// `error`, if nothing is being applied.

@@ -111,7 +111,8 @@ impl Reads {
             }
             Err(e) if self.replica.stopped().is_some() => Err(e),
             Err(e) => Err(e.with_advice(
-                "to read this node's possibly stale data without a majority, use consistency=session",
+                "to read this node's possibly stale data without a majority, use \
+                 consistency=session",
             )),
         }
     }
@@ -147,8 +148,8 @@ impl Reads {
         }
     }
 
-    /// Whether [`Reads::refresh`] could satisfy `max_staleness`. An idle dial-out replica hears from
-    /// its member too rarely to know that it is current.
+    /// Whether [`Reads::refresh`] could satisfy `max_staleness`. An idle dial-out replica hears
+    /// from its member too rarely to know that it is current.
     pub fn needs_refresh(&self, consistency: Consistency, max_staleness: Option<Duration>) -> bool {
         self.replica.is_dial_out()
             && self.check_staleness(consistency, max_staleness).is_err()

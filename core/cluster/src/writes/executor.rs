@@ -82,8 +82,8 @@ impl Executor {
         })
     }
 
-    /// Makes the failure of a write retryable if it is this leader's own, and another voter can take
-    /// over. `health/resignation` then hands over.
+    /// Makes the failure of a write retryable if it is this leader's own, and another voter can
+    /// take over. `health/resignation` then hands over.
     fn retry_elsewhere(&self, error: Error) -> Error {
         let is_about_file =
             error.code() == ErrorCode::SQLITE_FULL || error.kind() == ErrorKind::Corruption;

@@ -1,7 +1,7 @@
 //! [`CommitIndex`]: which entries of the log change which database.
 //!
-//! A device follows only its own databases. This lets a member find their entries, and wait for the next
-//! one, without any work for the commits of other databases. It is kept in memory.
+//! A device follows only its own databases. This lets a member find their entries, and wait for the
+//! next one, without any work for the commits of other databases. It is kept in memory.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,8 +18,8 @@ pub struct CommitIndex(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// Every device that is before this log index needs a new view: the entries up to it are unknown, or
-    /// one of them concerns the whole cluster.
+    /// Every device that is before this log index needs a new view: the entries up to it are
+    /// unknown, or one of them concerns the whole cluster.
     floor: u64,
     databases: BTreeMap<String, Entries>,
     commits: usize,
@@ -67,7 +67,8 @@ impl CommitIndex {
         state.select(patterns).map(last).fold(state.floor, u64::max)
     }
 
-    /// The entries after the log index `after` that change those databases, unless some are unknown.
+    /// The entries after the log index `after` that change those databases, unless some are
+    /// unknown.
     pub(crate) fn after(&self, patterns: &[String], after: u64) -> Option<Vec<u64>> {
         let state = self.0.lock();
         let mut all = Vec::new();
@@ -99,8 +100,8 @@ impl State {
         }
     }
 
-    /// A device `needs_view` for a large commit, because it has no log in which chunks could wait, and
-    /// for a rename, of whose two names it may know only one.
+    /// A device `needs_view` for a large commit, because it has no log in which chunks could wait,
+    /// and for a rename, of whose two names it may know only one.
     fn add(&mut self, name: &str, index: u64, needs_view: bool) {
         let entries = self.databases.entry(name.to_owned()).or_default();
         match needs_view {

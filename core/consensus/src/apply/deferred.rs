@@ -1,7 +1,7 @@
 //! [`Deferred`]: committed entries that wait while applying is paused.
 //!
-//! They are read from the log again when applying resumes. This is safe because only applied entries
-//! are purged.
+//! They are read from the log again when applying resumes. This is safe because only applied
+//! entries are purged.
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_log::{Log, Record};

@@ -33,8 +33,8 @@ impl ApplyHandle {
         queued > *self.applied.borrow()
     }
 
-    /// Replaces the system database with `image`, whose last entry this node's log must have committed,
-    /// and ends any pause. The node keeps running if the image is refused.
+    /// Replaces the system database with `image`, whose last entry this node's log must have
+    /// committed, and ends any pause. The node keeps running if the image is refused.
     pub(crate) async fn install(&self, image: ReadyImage) -> Result<()> {
         self.queue.request(|reply| Work::TakePages(image, reply)).await
     }

@@ -19,17 +19,17 @@ use super::commit_index::CommitIndex;
 use crate::codec;
 use crate::integrity::startup_check::read_error;
 
-/// Gets the changes of each entry of one database, before they reach its file. It must not block, and
-/// is dropped once it returns false.
+/// Gets the changes of each entry of one database, before they reach its file. It must not block,
+/// and is dropped once it returns false.
 pub(crate) type Listener = Box<dyn Fn(u64, &[Change]) -> bool + Send>;
 
 /// Clones share their state.
 #[derive(Clone)]
 pub struct PageApplier {
     pub(crate) store: Arc<Store>,
-    /// Runs the tasks that take this node's commits to the leader. The committing thread starts them and the
-    /// apply thread finishes them, which saves waking the runtime twice. They have a group of their own,
-    /// because they must not delay Raft.
+    /// Runs the tasks that take this node's commits to the leader. The committing thread starts
+    /// them and the apply thread finishes them, which saves waking the runtime twice. They have a
+    /// group of their own, because they must not delay Raft.
     pub commit_tasks: TaskGroup,
     pub index: Arc<CommitIndex>,
     /// By the ID of the commits.
@@ -38,8 +38,9 @@ pub struct PageApplier {
     listeners: Arc<Mutex<BTreeMap<String, Listener>>>,
 }
 
-/// Learns whether some commits are in the log. This makes it safe to send them again: the leader refuses
-/// them if they have committed, and then this node sees them among the entries that it applies.
+/// Learns whether some commits are in the log. This makes it safe to send them again: the leader
+/// refuses them if they have committed, and then this node sees them among the entries that it
+/// applies.
 pub struct CommitWatch {
     applier: PageApplier,
     id: u64,
@@ -93,7 +94,8 @@ impl PageApplier {
         changed
     }
 
-    /// Removes the watches of `entries`. The caller must send each its log index once that is applied.
+    /// Removes the watches of `entries`. The caller must send each its log index once that is
+    /// applied.
     pub(crate) fn take_watches(&self, entries: &[Entry]) -> Vec<(oneshot::Sender<u64>, u64)> {
         let mut waiting = self.waiting.lock();
         commits(entries)

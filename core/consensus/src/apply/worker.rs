@@ -93,8 +93,8 @@ impl ApplyLoop {
         }
     }
 
-    /// Applies `entries` together with those that follow in the queue. Returns any other work that it
-    /// has taken from there.
+    /// Applies `entries` together with those that follow in the queue. Returns any other work that
+    /// it has taken from there.
     fn apply_queued(&mut self, mut entries: Vec<ToApply>) -> Option<Work> {
         let mut bytes = size_of_all(&entries);
         let mut other = None;
@@ -189,7 +189,8 @@ impl ApplyLoop {
         self.limit_wals(&changed);
     }
 
-    /// No log could repeat these `entries`, so the files are durable before the system database has them.
+    /// No log could repeat these `entries`, so the files are durable before the system database has
+    /// them.
     fn apply_selected(&mut self, mut entries: Vec<quorumlite_system::Entry>) -> Result<Applied> {
         self.guarded(Ok(()))?;
         self.database.health().check_sound()?;
@@ -239,7 +240,8 @@ impl ApplyLoop {
         }
     }
 
-    /// This precedes the answers, so that a caller's next write is checked against the effect of its last.
+    /// This precedes the answers, so that a caller's next write is checked against the effect of
+    /// its last.
     fn measure_space_if_due(&mut self) {
         let Progress { measured_at, unmeasured_bytes, .. } = self.progress;
         if unmeasured_bytes >= MEASURE_BYTES

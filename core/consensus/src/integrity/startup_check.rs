@@ -127,7 +127,8 @@ pub(crate) fn check_positions(log: &Log, applied: &Applied) -> Result<()> {
     // The commits of a device with a token are not in its log.
     if last < end.index && log.was_closed() && !has_dialled_out(log) {
         return Err(mismatch(format!(
-            "the database has applied entries up to {}, and the log, which was closed, ends at {last}",
+            "the database has applied entries up to {}, and the log, which was closed, ends at \
+             {last}",
             end.index
         )));
     }

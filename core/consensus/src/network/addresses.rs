@@ -57,7 +57,8 @@ impl Addresses {
         self.absences.record_contact(node_id);
     }
 
-    /// Records that `address` is unreachable. An announced one is discarded until it is announced again.
+    /// Records that `address` is unreachable. An announced one is discarded until it is announced
+    /// again.
     pub(crate) fn forget(&self, id: &NodeId, address: &str) {
         self.absences.record_failure(id.as_str());
         let is_announced = |known: &MemberAddress| known.announced.as_deref() == Some(address);

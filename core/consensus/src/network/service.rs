@@ -167,7 +167,8 @@ impl RaftService {
         Err(Error::new(
             ErrorCode::NotReady,
             format!(
-                "{:?} no longer supports the feature version of these entries: it waits for a snapshot",
+                "{:?} no longer supports the feature version of these entries: it waits for a \
+                 snapshot",
                 self.raft.node_id.as_str()
             ),
         ))

@@ -30,7 +30,8 @@ impl FollowerClock {
         self.first.wrapping_add(env::since(self.origin).as_micros() as u64)
     }
 
-    /// A lower bound on the send time, or `None` if unknown. A message without an echo counts as new.
+    /// A lower bound on the send time, or `None` if unknown. A message without an echo counts as
+    /// new.
     pub(crate) fn sent(&self, echo: Option<proto::TimestampEcho>) -> Option<Instant> {
         let now = env::now();
         let Some(proto::TimestampEcho { timestamp, held_us }) = echo else { return Some(now) };

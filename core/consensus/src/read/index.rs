@@ -95,7 +95,8 @@ impl ReadIndex {
         let me = self.raft.node_id.clone();
         let found = self.raft.with_raft_state(move |state| {
             let term = state.vote_ref().leader_id.term;
-            // Before it has committed an entry of its own, a leader does not know what is committed.
+            // Before it has committed an entry of its own, a leader does not know what is
+            // committed.
             let committed = state.local_committed().filter(|id| types::term_of(id) == term)?;
             let membership = state.membership_state.effective().membership();
             (state.server_state == ServerState::Leader

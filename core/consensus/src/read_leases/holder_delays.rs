@@ -1,8 +1,8 @@
 //! [`HolderDelays`]: takes the read lease from a member that keeps writes waiting.
 //!
 //! A member that lags and one that is far away look the same to the leader: they confirm a write
-//! much later than the majority. A member loses its lease once writes wait for it during more than a
-//! tenth of the time, or if it is late several times in a row, however rare the writes are.
+//! much later than the majority. A member loses its lease once writes wait for it during more than
+//! a tenth of the time, or if it is late several times in a row, however rare the writes are.
 
 use std::time::{Duration, Instant};
 
@@ -12,8 +12,8 @@ const MIN_ALLOWANCE: Duration = Duration::from_millis(10);
 const DECAY_FACTOR: u32 = 10;
 /// A holder may cause this much delay at once.
 const MAX_DELAY: Duration = Duration::from_millis(250);
-/// A holder may be late this often in a row. Delays within the interval count as one, because a short
-/// stall delays many concurrent writes.
+/// A holder may be late this often in a row. Delays within the interval count as one, because a
+/// short stall delays many concurrent writes.
 const MAX_STREAK: u32 = 5;
 const STREAK_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause before the next lease doubles within this range.
@@ -27,8 +27,8 @@ const RESET_AFTER: Duration = Duration::from_secs(30);
 pub(super) struct HolderDelays {
     /// When all delays so far are forgotten: the state of a leaky bucket.
     forgotten_at: Option<Instant>,
-    /// The number of delays since the last punctual write, and when the last was counted. It outlasts a
-    /// pause, so that a member that is still late loses its next lease at once.
+    /// The number of delays since the last punctual write, and when the last was counted. It
+    /// outlasts a pause, so that a member that is still late loses its next lease at once.
     streak: Option<(u32, Instant)>,
     /// The end and the length of the last pause.
     pause: Option<(Instant, Duration)>,

@@ -1,9 +1,11 @@
 //! [`ReadLeases`]: the read leases that a write must wait for before it is acknowledged.
 //!
 //! The holder of a read lease answers reads at `acknowledged` from its own replica (Moraru,
-//! Andersen and Kaminsky, "Paxos Quorum Leases", SoCC 2014). That is correct because of three rules:
+//! Andersen and Kaminsky, "Paxos Quorum Leases", SoCC 2014). That is correct because of three
+//! rules:
 //!
-//! 1. The leader acknowledges a write only when every holder has applied it, or its lease has ended.
+//! 1. The leader acknowledges a write only when every holder has applied it, or its lease has
+//!    ended.
 //! 2. The leader first registers a holder, then has a majority confirm its term, and then grants
 //!    the lease with a log index. That index covers all writes that did not wait for this holder.
 //! 3. A new leader acknowledges nothing until the leases of earlier terms have ended.
@@ -73,7 +75,8 @@ struct Holder {
     node_id: String,
     expiry: Instant,
     applied: u64,
-    /// The index of a write that has waited unusually long, and since when that is not yet recorded.
+    /// The index of a write that has waited unusually long, and since when that is not yet
+    /// recorded.
     overdue: Option<(u64, Instant)>,
 }
 
@@ -99,7 +102,8 @@ impl ReadLeases {
         state.term == term && state.blocked_until(u64::MAX, 0).is_none()
     }
 
-    /// Records that the previous leader reports [`ReadLeases::have_ended`] to the candidate of `term`.
+    /// Records that the previous leader reports [`ReadLeases::have_ended`] to the candidate of
+    /// `term`.
     pub(crate) fn note_ended_before(&self, term: u64) {
         self.update(|state| state.ended_before = state.ended_before.max(term));
     }
@@ -223,8 +227,8 @@ impl State {
         }
     }
 
-    /// Forgets the expired leases, but not their delays. A holder whose threads were blocked has had no
-    /// chance to report, and would delay writes again with each new lease.
+    /// Forgets the expired leases, but not their delays. A holder whose threads were blocked has
+    /// had no chance to report, and would delay writes again with each new lease.
     fn remove_expired(&mut self, now: Instant) {
         self.holders.retain(|_, holder| {
             let is_valid = holder.expiry > now;

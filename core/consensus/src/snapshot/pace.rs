@@ -2,7 +2,8 @@
 //!
 //! The receiver's timeout is fixed, so that it soon gives up a source that hangs. So is the time
 //! for which a source keeps a snapshot between two requests. The transfers that share a link
-//! therefore ask, in all, for no more than it has just carried, or than the slowest link would have.
+//! therefore ask, in all, for no more than it has just carried, or than the slowest link would
+//! have.
 
 use std::time::{Duration, Instant};
 

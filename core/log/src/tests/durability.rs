@@ -180,7 +180,8 @@ fn an_overwritten_log_rejects_further_appends() {
     let begun = Instant::now();
     let mut overwritten = false;
     for index in 2.. {
-        // Appends check the file at most ten times a second; one check must have seen the lost data.
+        // Appends check the file at most ten times a second; one check must have seen the lost
+        // data.
         let is_seen = begun.elapsed() > Duration::from_millis(300);
         let (done, outcome) = outcome();
         match log.append(records(1, index..=index), done).and_then(|()| outcome.wait()) {

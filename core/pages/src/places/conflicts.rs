@@ -70,8 +70,8 @@ impl Places {
         };
         let message = format!(
             "the node in {} already replicates some of these files, and these options would give \
-             them a second node in {}. Keep `{}` first, and add any other --database after that. If \
-             that node is no longer used on any machine, move its directory away",
+             them a second node in {}. Keep `{}` first, and add any other --database after that. \
+             If that node is no longer used on any machine, move its directory away",
             other.dir.display(),
             self.dir.display(),
             other.as_options()

@@ -1,5 +1,5 @@
-//! Decides whether the owner of a symbolic link may write its target. Without that check, whoever can
-//! create a link in a place could make the node change any file of the node's user.
+//! Decides whether the owner of a symbolic link may write its target. Without that check, whoever
+//! can create a link in a place could make the node change any file of the node's user.
 
 use std::ffi::CString;
 use std::fs::Metadata;
@@ -63,7 +63,8 @@ fn is_member(user: u32, group: u32) -> bool {
     let mut groups = [0_u32; MAX_GROUPS];
     let mut count = MAX_GROUPS as libc::c_int;
     // SAFETY: each buffer has the length that is passed with it. `found` is null or points to
-    // `account`, whose name is in `texts`. A group ID has 32 bits, which are signed on Apple systems.
+    // `account`, whose name is in `texts`. A group ID has 32 bits, which are signed on Apple
+    // systems.
     let code = unsafe {
         libc::getpwuid_r(user, account.as_mut_ptr(), texts.as_mut_ptr(), texts.len(), &mut found);
         let Some(found) = found.as_ref() else { return false };

@@ -1,8 +1,8 @@
 //! Follows the symbolic links in the places. A database keeps the name of its link.
 //!
 //! A target does not show which links lead to it. The first process that meets a link therefore
-//! **records** it in the data directory, under the hash of its target. A record counts only while its
-//! link still leads there and may be followed.
+//! **records** it in the data directory, under the hash of its target. A record counts only while
+//! its link still leads there and may be followed.
 //!
 //! A file has one name: its own path if that is in a place, and otherwise the path through the
 //! nearest recorded link. A link to something that already has a name is not recorded.
@@ -217,8 +217,8 @@ impl Places {
     }
 }
 
-/// Whether the node could keep databases at `target`. This must not open the file, because closing it
-/// would release the locks of a plain SQLite in this process.
+/// Whether the node could keep databases at `target`. This must not open the file, because closing
+/// it would release the locks of a plain SQLite in this process.
 fn may_have_databases(target: &Path) -> bool {
     let is_suitable = |found: fs::Metadata| {
         found.is_dir() || found.is_file() && found.len().is_multiple_of(MIN_PAGE_BYTES)

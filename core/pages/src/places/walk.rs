@@ -18,8 +18,8 @@ impl Places {
         names.filter(move |name| listed.insert(name.clone()))
     }
 
-    /// The folders that exist and [may contain](Places::may_contain) a database, and those of linked
-    /// files.
+    /// The folders that exist and [may contain](Places::may_contain) a database, and those of
+    /// linked files.
     pub fn existing_folders(&self) -> impl Iterator<Item = PathBuf> {
         self.walk_with_links(sorted).filter_map(|entry| {
             if entry.file_type().is_dir() {

@@ -97,8 +97,8 @@ impl Node<'_> {
     }
 }
 
-/// The copy after a power cut has a new inode and time, which always causes a full scan. On a real disk,
-/// the metadata may equal that in the checksum file's stamp although the content does not.
+/// The copy after a power cut has a new inode and time, which always causes a full scan. On a real
+/// disk, the metadata may equal that in the checksum file's stamp although the content does not.
 fn keep_stamp_valid(paths: &Paths) {
     let (Ok(database), Ok(mut bytes)) = (paths.database.metadata(), fs::read(&paths.checksums))
     else {

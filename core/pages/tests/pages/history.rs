@@ -190,7 +190,8 @@ pub fn rows(connection: &Connection) -> String {
     assert_eq!(text("PRAGMA integrity_check"), "ok");
     if connection.table_exists(None, "t").unwrap() {
         text(
-            "SELECT count(*) || ifnull(group_concat(n || substr(text, -1) || length(text)), '') FROM t",
+            "SELECT count(*) || ifnull(group_concat(n || substr(text, -1) || length(text)), '') \
+             FROM t",
         )
     } else {
         String::new()

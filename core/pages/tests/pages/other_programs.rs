@@ -193,7 +193,10 @@ fn a_database_with_frames_of_sqlite_is_adopted_where_it_is() {
     assert!(matches!(Writer::open(&paths, None), Err(Error::NotWal)));
     assert!(matches!(Writer::create(&paths, 4096), Err(Error::Io(..))));
     other
-        .execute_batch("PRAGMA journal_mode = WAL; UPDATE t SET n = 2, text = 'y'; VACUUM; PRAGMA wal_checkpoint")
+        .execute_batch(
+            "PRAGMA journal_mode = WAL; UPDATE t SET n = 2, text = 'y'; VACUUM; PRAGMA \
+                        wal_checkpoint",
+        )
         .unwrap();
     let mut writer = Writer::open(&paths, None).unwrap();
     assert!(writer.position().is_none() && writer.wal_bytes() > 0);

@@ -452,8 +452,8 @@ fn removed(state: &mut State, path: PathBuf) {
 // ---- the calls ---------------------------------------------------------------------------------
 //
 // SAFETY of all: each has the signature of the C library's function of its name and hands the
-// caller's own arguments to the system call behind it. (`open` takes its mode as a variable argument;
-// on the platforms that this is built for it is passed in the same place.)
+// caller's own arguments to the system call behind it. (`open` takes its mode as a variable
+// argument; on the platforms that this is built for it is passed in the same place.)
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn open(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {

@@ -1,5 +1,5 @@
-//! Nothing is applied before a leader has committed it, and an open node applies each entry once, in the
-//! order of the log (Ongaro's thesis, section 3.5).
+//! Nothing is applied before a leader has committed it, and an open node applies each entry once,
+//! in the order of the log (Ongaro's thesis, section 3.5).
 
 use quorumlite::simulation::Entry;
 

@@ -69,8 +69,8 @@ impl Deliveries {
     }
 }
 
-/// A consumer reads a table again after its reset, which cannot be done afterwards. The mirror keeps
-/// such a table empty and `unknown`, until it is dropped.
+/// A consumer reads a table again after its reset, which cannot be done afterwards. The mirror
+/// keeps such a table empty and `unknown`, until it is dropped.
 fn without_resets(change: &Change, unknown: &mut BTreeSet<Arc<str>>) -> Option<Change> {
     match (change.op, &change.sql) {
         (ChangeOp::Reset, _) => {

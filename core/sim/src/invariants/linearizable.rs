@@ -1,5 +1,6 @@
-//! Writes, and reads at `linearizable`, each take effect at one moment between their call and their answer
-//! (Herlihy and Wing, "Linearizability", 1990). Stateright's tester searches all orders, so histories must be short.
+//! Writes, and reads at `linearizable`, each take effect at one moment between their call and their
+//! answer (Herlihy and Wing, "Linearizability", 1990). Stateright's tester searches all orders, so
+//! histories must be short.
 
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 

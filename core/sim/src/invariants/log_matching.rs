@@ -1,5 +1,6 @@
-//! Logs that have an entry of the same index and term are equal up to it ("Log Matching": Ongaro's thesis, figure 3.2). By
-//! induction that holds where index and term decide both what an entry carries and the term of the one before it.
+//! Logs that have an entry of the same index and term are equal up to it ("Log Matching": Ongaro's
+//! thesis, figure 3.2). By induction that holds where index and term decide both what an entry
+//! carries and the term of the one before it.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,8 @@ impl Entries {
         require!(first.0 == checksum, "there are two different entries {index} of term {term}");
         require!(
             first.1 == previous_term,
-            "entry {index} of term {term} follows on term {:?} in one log, on {previous_term:?} in another",
+            "entry {index} of term {term} follows on term {:?} in one log, on {previous_term:?} \
+             in another",
             first.1
         );
     }

@@ -1,5 +1,6 @@
-//! At most one leader is elected in a term ("Election Safety": Ongaro's thesis, figure 3.2). That follows from each node
-//! voting once in a term, and never going back to an earlier one, across restarts too (sections 3.4 and 3.8).
+//! At most one leader is elected in a term ("Election Safety": Ongaro's thesis, figure 3.2). That
+//! follows from each node voting once in a term, and never going back to an earlier one, across
+//! restarts too (sections 3.4 and 3.8).
 
 use std::collections::BTreeMap;
 

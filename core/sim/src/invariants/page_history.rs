@@ -1,7 +1,8 @@
 //! The transactions of a driver's connections form one chain (`docs/existing-applications.md`).
 //!
 //! Each appends its own ID at the position after the last that it has read. So the chain must have
-//! every acknowledged ID where its writer put it, no ID of a failed commit, and all that readers saw.
+//! every acknowledged ID where its writer put it, no ID of a failed commit, and all that readers
+//! saw.
 
 use std::collections::{BTreeMap, BTreeSet};
 

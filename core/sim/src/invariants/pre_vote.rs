@@ -7,7 +7,8 @@ use crate::identity::name;
 use crate::kernel::{self, Process};
 use crate::trace::require;
 
-/// Elections allowed without new packets: after earlier pre-votes or a transfer, or as the only voter.
+/// Elections allowed without new packets: after earlier pre-votes or a transfer, or as the only
+/// voter.
 const MAX_ISOLATED_ELECTIONS: u32 = 2;
 
 /// Per machine: its process, its received packet count, and its elections since that changed.

@@ -23,8 +23,8 @@ pub async fn check_stopped(node: &Node) {
     }
 }
 
-/// Makes a synchronous read that fails, and one with a staleness limit that no follower meets. Checks
-/// that each error is counted. `None` if the node is closed.
+/// Makes a synchronous read that fails, and one with a staleness limit that no follower meets.
+/// Checks that each error is counted. `None` if the node is closed.
 pub fn check_counted(node: &Node) -> Option<()> {
     let fresh = ReadOptions {
         consistency: Some(Consistency::None),

@@ -1,5 +1,6 @@
-//! Transactions are strictly serializable: there is an order of them, which agrees with real time, in which each saw all that
-//! came before it and nothing else (Papadimitriou, "The Serializability of Concurrent Database Updates", 1979).
+//! Transactions are strictly serializable: there is an order of them, which agrees with real time,
+//! in which each saw all that came before it and nothing else (Papadimitriou, "The Serializability
+//! of Concurrent Database Updates", 1979).
 //!
 //! Searching for that order is too slow. But if every write appends a unique number to a list, the
 //! lists reveal the dependencies, and an order exists exactly if they have no cycle (Adya's thesis,

@@ -1,4 +1,5 @@
-//! Tests the serializability checker on known anomalies (named as in Adya's thesis) and on similar valid histories.
+//! Tests the serializability checker on known anomalies (named as in Adya's thesis) and on similar
+//! valid histories.
 
 use super::exactly_once::Outcome::{self, Applied, NotApplied, Unknown};
 use super::serializable::Step::{self, Append};

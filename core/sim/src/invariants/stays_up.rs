@@ -1,5 +1,6 @@
-//! A node stops only if its own disk fails, and leaves its cluster only on request. All other faults cause
-//! transient errors: never `Corruption`, and none that blames the caller (`docs/errors.md`).
+//! A node stops only if its own disk fails, and leaves its cluster only on request. All other
+//! faults cause transient errors: never `Corruption`, and none that blames the caller
+//! (`docs/errors.md`).
 
 use quorumlite::{Error, ErrorCode, ErrorKind, Status};
 
@@ -23,7 +24,8 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
         ) => world().all().any(|machine| world().machine(machine).has_flipped_bits),
         (Corruption, _) | (_, ErrorCode::ExpiredIdentity) => false,
         (_, ErrorCode::ForbiddenRemoved) => world().machine(machine).may_be_removed,
-        // While it was removed, the others could raise their feature version. Upgrade it, as the error advises.
+        // While it was removed, the others could raise their feature version. Upgrade it, as the
+        // error advises.
         (_, ErrorCode::ForbiddenVersion) if world().plan.is_upgraded => {
             let mut machine = world().machine(machine);
             machine.has_new_build |= machine.may_be_removed;

@@ -1,8 +1,9 @@
 //! Intercepts the C library's functions for time, randomness, thread creation and waiting. Threads
 //! outside the simulation get the real functions.
 //!
-//! SAFETY of all: each has the signature of the function of its name, and uses its arguments as that one would. (`syscall`
-//! takes variable arguments; on x86-64 and aarch64 they are passed where these are.)
+//! SAFETY of all: each has the signature of the function of its name, and uses its arguments as
+//! that one would. (`syscall` takes variable arguments; on x86-64 and aarch64 they are passed where
+//! these are.)
 
 use std::ffi::{c_int, c_long, c_uint, c_void};
 use std::ptr::null_mut;

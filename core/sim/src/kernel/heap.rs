@@ -26,7 +26,8 @@ fn with_owner(layout: Layout) -> (Layout, usize) {
     Layout::new::<usize>().extend(layout).unwrap_or_else(|_| std::process::abort())
 }
 
-// SAFETY: each block lies within one of the system's, aligned as `Layout::extend` says, and is freed with the same layout.
+// SAFETY: each block lies within one of the system's, aligned as `Layout::extend` says, and is
+// freed with the same layout.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let (whole, offset) = with_owner(layout);

@@ -1,8 +1,9 @@
 //! Deterministic threads, clocks and randomness, implemented by intercepting the C library.
 //!
-//! Threads are real, but only one runs at a time, and it yields whenever it would block (`scheduler.rs`). All
-//! blocking in Rust uses a futex or a sleep, which are intercepted (`calls.rs`). Locks, condition variables,
-//! channels and tokio's timers therefore run unmodified in simulated time.
+//! Threads are real, but only one runs at a time, and it yields whenever it would block
+//! (`scheduler.rs`). All blocking in Rust uses a futex or a sleep, which are intercepted
+//! (`calls.rs`). Locks, condition variables, channels and tokio's timers therefore run unmodified
+//! in simulated time.
 //!
 //! Each thread belongs to a [`Process`] with its own clocks. A paused process is not scheduled. A
 //! killed one is never scheduled again, so no destructor runs, as with `kill -9`.

@@ -118,7 +118,8 @@ pub fn fingerprint() -> (u64, u64) {
     kernel(|kernel| (kernel.switches, kernel.random.get_seed()))
 }
 
-/// Starts a process whose clocks count `rate` microseconds a second, and whose wall clock is `ahead_ms` ahead.
+/// Starts a process whose clocks count `rate` microseconds a second, and whose wall clock is
+/// `ahead_ms` ahead.
 pub fn spawn(rate: u32, ahead_ms: i64, main: impl FnOnce() + Send + 'static) -> Process {
     let process = kernel(|kernel| {
         kernel.clocks.push(Clocks { rate, ahead_ms, asleep: Duration::ZERO });

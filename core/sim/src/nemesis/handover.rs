@@ -19,9 +19,9 @@ use crate::world::world;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The leader inserts the ID 1 and is killed. The next holder of the lock, which has inherited that commit,
-/// inserts 1 or 2. It may not be refused for a row that is lost, and its later transactions must commit.
-/// The cluster must be idle.
+/// The leader inserts the ID 1 and is killed. The next holder of the lock, which has inherited that
+/// commit, inserts 1 or 2. It may not be refused for a row that is lost, and its later transactions
+/// must commit. The cluster must be idle.
 pub fn lose_inherited_commit() {
     let leader = world().leader();
     let plan = &world().plan;

@@ -96,8 +96,8 @@ pub fn begin_alone() {
     }
 }
 
-/// Isolates `machine` for longer than an election takes, as soon as it has the beginning of the log.
-/// After [`begin_alone`], the first machine is the only voter there.
+/// Isolates `machine` for longer than an election takes, as soon as it has the beginning of the
+/// log. After [`begin_alone`], the first machine is the only voter there.
 fn interrupt_replay(machine: usize) {
     let replays: EventFilter =
         |what| matches!(what, Observed::Appended { entry, .. } if entry.index == 1);

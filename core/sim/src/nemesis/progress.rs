@@ -1,5 +1,5 @@
-//! Faults that let a member answer heartbeats and renew its leases, but not make progress. Each checks
-//! a figure of `docs/high-availability.md`.
+//! Faults that let a member answer heartbeats and renew its leases, but not make progress. Each
+//! checks a figure of `docs/high-availability.md`.
 
 use std::thread::{scope, sleep};
 use std::time::Duration;
@@ -25,7 +25,8 @@ const IDLE_TIME: Duration = Duration::from_secs(8);
 const THINK_TIME: Duration = Duration::from_millis(300);
 const MIN_SHARE: f64 = 0.8;
 
-/// The member that `choose` returns loses large packets while members write, in each direction in turn.
+/// The member that `choose` returns loses large packets while members write, in each direction in
+/// turn.
 pub fn lose_large_packets(choose: impl Fn() -> usize) {
     for direction in [Direction::Sent, Direction::Received, Direction::Both] {
         let sick = choose();
@@ -71,7 +72,8 @@ fn check_stays_named(sick: usize) {
 
 pub fn freeze_idle_leader(leader: usize) {
     sleep(IDLE_TIME);
-    // A real disk that hangs also blocks writes to mapped files, which a transaction makes as it begins.
+    // A real disk that hangs also blocks writes to mapped files, which a transaction makes as it
+    // begins.
     world().machine(leader).next_batch_waits = Some(FAULT_TIME);
     let sound = others(leader);
     let began = kernel::now();

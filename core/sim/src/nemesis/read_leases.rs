@@ -1,7 +1,8 @@
 //! Tries to make the holder of a read lease miss an acknowledged write.
 //!
 //! Each attempt disturbs a holder, writes on another node, and then reads on the holder at once.
-//! The holder is also slow to apply that write, so only a correct wait keeps it from reading old data.
+//! The holder is also slow to apply that write, so only a correct wait keeps it from reading old
+//! data.
 
 use quorumlite::ErrorCode;
 use std::sync::mpsc;
@@ -142,7 +143,8 @@ fn repeat_with_key(holder: usize, writer: usize) {
                     return (error.code() == ErrorCode::AlreadyCommitted).then_some(None);
                 }
             }
-            // Only the first attempt commits, so that the key belongs to the value that it has seen.
+            // Only the first attempt commits, so that the key belongs to the value that it has
+            // seen.
             if seen.send(0).is_ok() {
                 _ = transaction.commit().await;
             }

@@ -72,7 +72,8 @@ pub fn elect_lagging_node() {
     world().machine(next).next_apply_takes = None;
 }
 
-/// Lets the leader look a write up, and run it only after its successor has been sent the same write.
+/// Lets the leader look a write up, and run it only after its successor has been sent the same
+/// write.
 pub fn delay_batch() {
     let leader = world().leader();
     let writer = any_machine();

@@ -84,8 +84,8 @@ fn uneven_disk(sick: usize) {
     });
 }
 
-/// `away` and the devices return after a purge, while every member has a read transaction open. They must
-/// catch up, and every transaction must keep its snapshot.
+/// `away` and the devices return after a purge, while every member has a read transaction open.
+/// They must catch up, and every transaction must keep its snapshot.
 fn read_beside_snapshots(away: usize) {
     let read = |session: Session| async move {
         let sql = "SELECT n, (SELECT sum(length(bytes)) FROM ballast) FROM counter";
@@ -145,8 +145,8 @@ impl Channel for Pipe {
     }
 }
 
-/// A client process of the node on `holder` keeps the write lock while it is idle, and loses it when it
-/// is suspended.
+/// A client process of the node on `holder` keeps the write lock while it is idle, and loses it
+/// when it is suspended.
 fn suspend_client((holder, writer): (usize, usize)) {
     let (requests, received) = unbounded_channel();
     let (replies, answers) = mpsc::channel();

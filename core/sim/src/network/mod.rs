@@ -32,7 +32,8 @@ pub struct Network {
 struct State {
     /// By sender, then by receiver.
     links: Vec<Vec<Link>>,
-    /// The two directions of a connection are adjacent, and the first is from the side that has opened it.
+    /// The two directions of a connection are adjacent, and the first is from the side that has
+    /// opened it.
     pipes: Vec<Pipe>,
     /// The next delivery time of each non-empty pipe.
     due: BinaryHeap<Reverse<(Duration, usize)>>,

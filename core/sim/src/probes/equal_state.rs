@@ -1,6 +1,7 @@
-//! The files of a database have the same pages at one version on every replica, and the system databases
-//! have the same rows at one log index (Schneider, "Implementing Fault-Tolerant Services Using the State
-//! Machine Approach", 1990). Plain SQLite reads both, so the check does not rely on our checksums.
+//! The files of a database have the same pages at one version on every replica, and the system
+//! databases have the same rows at one log index (Schneider, "Implementing Fault-Tolerant Services
+//! Using the State Machine Approach", 1990). Plain SQLite reads both, so the check does not rely on
+//! our checksums.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};

@@ -22,7 +22,8 @@ pub fn check_all() {
         };
         tokio::task::spawn_blocking(move || allow(check())).await.ok()?
     }
-    // The nodes take turns, since their transactions would conflict on a link too slow for read leases.
+    // The nodes take turns, since their transactions would conflict on a link too slow for read
+    // leases.
     for machine in world().all_with_devices() {
         scope(|threads| {
             threads.spawn(|| liveness::retry_until(machine, BOUND, |_, _| check(0)));

@@ -26,7 +26,8 @@ pub struct Writers {
 }
 
 impl Writers {
-    /// Writes for `time` on each of `machines`. Returns for each the times of its commits until then.
+    /// Writes for `time` on each of `machines`. Returns for each the times of its commits until
+    /// then.
     pub fn run(self, machines: &[usize], time: Duration) -> Vec<Vec<Duration>> {
         let end = kernel::now() + time;
         let run_on = move |machine| {

@@ -1,5 +1,5 @@
-//! Large values that fill the log to force purges. They replace each other, so the database stays small,
-//! yet large enough for incremental snapshots.
+//! Large values that fill the log to force purges. They replace each other, so the database stays
+//! small, yet large enough for incremental snapshots.
 
 use quorumlite::{Node, Statement, params};
 

@@ -1,5 +1,5 @@
-//! Transfers between accounts, as batches that a constraint may refuse half way and as transactions; and all ways of reading
-//! the balances.
+//! Transfers between accounts, as batches that a constraint may refuse half way and as
+//! transactions; and all ways of reading the balances.
 
 use quorumlite::{Consistency, ErrorKind, ReadOptions, Result, TransactionOptions};
 

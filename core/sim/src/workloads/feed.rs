@@ -86,8 +86,8 @@ async fn consume(client: &Client) -> Option<()> {
     Some(())
 }
 
-/// Acknowledges alone, or twice at once with an effect that must apply only once: in batches, which may
-/// share a commit, or in transactions, which a plain acknowledgement may overtake.
+/// Acknowledges alone, or twice at once with an effect that must apply only once: in batches, which
+/// may share a commit, or in transactions, which a plain acknowledgement may overtake.
 async fn acknowledge(client: &Client, feed: &Feed, position: u64) -> Option<()> {
     histories().feed.begin_acknowledgement(position);
     let what = format!("acknowledge {position}");

@@ -18,7 +18,8 @@ pub const SCHEMA: &[&str] =
     &["CREATE TABLE IF NOT EXISTS lists(id INTEGER PRIMARY KEY, items TEXT)"];
 
 /// Takes a list and a number.
-const APPEND: &str = "INSERT INTO lists VALUES (?1, ' ' || ?2) ON CONFLICT DO UPDATE SET items = items || excluded.items";
+const APPEND: &str = "INSERT INTO lists VALUES (?1, ' ' || ?2) ON CONFLICT DO UPDATE SET items = \
+                      items || excluded.items";
 
 /// The number of active lists, and the number of appends after which one is replaced.
 const IN_USE: usize = 3;

@@ -1,4 +1,5 @@
-//! The bank, in a database of its own. Clients back it up, and load their backups while others use it.
+//! The bank, in a database of its own. Clients back it up, and load their backups while others use
+//! it.
 
 use quorumlite::pages::VFS_NAME;
 use quorumlite::{BackupOptions, Consistency, LoadOptions};

@@ -1,5 +1,6 @@
-//! Clients take a named lock and write under its guard, or take the lock of `quorumlite run` and write
-//! with its fence. Meanwhile the lock may expire, or be released for them as for a process that is gone.
+//! Clients take a named lock and write under its guard, or take the lock of `quorumlite run` and
+//! write with its fence. Meanwhile the lock may expire, or be released for them as for a process
+//! that is gone.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Every client migrates, with a list that grows over time. Each migration is applied once, in order.
+//! Every client migrates, with a list that grows over time. Each migration is applied once, in
+//! order.
 
 use quorumlite::{Consistency, MigrateOptions, Migration};
 

@@ -1,5 +1,5 @@
-//! SQLite connections on the VFS, in threads of their own. Each transaction extends the chain of one of
-//! two databases: see `invariants/page_history.rs`.
+//! SQLite connections on the VFS, in threads of their own. Each transaction extends the chain of
+//! one of two databases: see `invariants/page_history.rs`.
 
 use std::path::PathBuf;
 use std::thread::sleep;
@@ -61,7 +61,8 @@ fn plain(database: usize, flags: OpenFlags) -> Result<Connection> {
 /// Runs transactions in bursts until the run quiesces.
 pub async fn run() {
     let work = || {
-        // As under `run`, the mount outlives the node. A new connection would otherwise use the plain file.
+        // As under `run`, the mount outlives the node. A new connection would otherwise use the
+        // plain file.
         let dir = world().machine(caller()).running.as_ref().expect("this process").dir.clone();
         let Ok(mount) = Mount::open(&dir) else { return };
         let mut client = None;

@@ -1,4 +1,5 @@
-//! Registers that are read, written, and compared and swapped. All clients use one until its history is full.
+//! Registers that are read, written, and compared and swapped. All clients use one until its
+//! history is full.
 
 use quorumlite::Consistency;
 

@@ -1,5 +1,6 @@
-//! Inserts numbers into a table that allows duplicates. Some inserts have idempotency keys and are retried by
-//! any client. Others fail halfway, which must not affect the writes that share their commit.
+//! Inserts numbers into a table that allows duplicates. Some inserts have idempotency keys and are
+//! retried by any client. Others fail halfway, which must not affect the writes that share their
+//! commit.
 
 use std::collections::BTreeMap;
 

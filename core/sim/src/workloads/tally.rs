@@ -20,7 +20,8 @@ pub async fn add(machine: usize, node: Node, timeout: Duration) -> bool {
 pub async fn run_away(machine: usize, node: Node, timeout: Duration) -> bool {
     let condition = rng::pick(&[
         "sleep(8000)",
-        "(WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT sleep(2) FROM c LIMIT 4000) SELECT sum(i) FROM c)",
+        "(WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT sleep(2) FROM c LIMIT 4000) SELECT \
+         sum(i) FROM c)",
     ]);
     add_if(Client::new(machine, node), condition, timeout).await
 }

@@ -1,6 +1,6 @@
 //! Databases that are created, written and dropped under a few names (`docs/databases.md`). Each
-//! creation has a number, its generation. A name is a register of generations, in which 0 stands for
-//! no database. A row stays in the generation to which it was written, and appears in no other.
+//! creation has a number, its generation. A name is a register of generations, in which 0 stands
+//! for no database. A row stays in the generation to which it was written, and appears in no other.
 
 use std::collections::BTreeMap;
 

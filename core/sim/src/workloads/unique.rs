@@ -1,6 +1,6 @@
-//! Clients insert the same name into a unique column at once. Some of their commits are bound to fail,
-//! while the next holder of the write lock already sees their rows. An insert may be refused only for a
-//! row that commits.
+//! Clients insert the same name into a unique column at once. Some of their commits are bound to
+//! fail, while the next holder of the write lock already sees their rows. An insert may be refused
+//! only for a row that commits.
 
 use std::collections::BTreeSet;
 

@@ -68,7 +68,8 @@ pub fn initialize() -> Result<()> {
     let first = || {
         if !memory::install() {
             tracing::warn!(
-                "statements have no memory limit, because this process has used SQLite before Quorumlite: open the node first"
+                "statements have no memory limit, because this process has used SQLite before \
+                 Quorumlite: open the node first"
             );
         }
         quorumlite_vfs::register_bundled(false).inspect(|()| crate::fork::install())

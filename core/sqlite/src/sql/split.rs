@@ -90,7 +90,8 @@ pub fn complete_statements(sql: &str) -> Option<Vec<&str>> {
 pub(crate) fn only_statement(sql: &str) -> Result<&str, Error> {
     let (first, rest) = first_statement(sql);
     if sql.contains('\0') {
-        let message = "the SQL text contains a NUL character, at which SQLite would stop reading: pass it in a parameter";
+        let message = "the SQL text contains a NUL character, at which SQLite would stop reading: \
+                       pass it in a parameter";
         return Err(Error::new(ErrorCode::SqlInvalid, message));
     } else if first.is_empty() {
         let message = "the text contains no SQL statement, only whitespace or comments";
@@ -156,11 +157,13 @@ mod tests {
             ("SELECT 1 /* ; */ + /* ' */ 2", "--"),
             ("SELECT 'it''s; fine'", "'"),
             (
-                "CREATE TRIGGER a AFTER INSERT ON t BEGIN SELECT 1; SELECT CASE 1 WHEN 1 THEN 2 END; END",
+                "CREATE TRIGGER a AFTER INSERT ON t BEGIN SELECT 1; SELECT CASE 1 WHEN 1 THEN 2 \
+                 END; END",
                 " y",
             ),
             (
-                "CREATE TRIGGER b AFTER INSERT ON t BEGIN SELECT \"end\" FROM u; /* END; */ DELETE FROM u; end",
+                "CREATE TRIGGER b AFTER INSERT ON t BEGIN SELECT \"end\" FROM u; /* END; */ \
+                 DELETE FROM u; end",
                 "",
             ),
             ("EXPLAIN QUERY PLAN CREATE TEMP TRIGGER c AFTER INSERT ON t BEGIN SELECT 1; END", "z"),

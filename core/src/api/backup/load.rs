@@ -1,5 +1,5 @@
-//! [`Node::load`](crate::Node::load): checks a private copy of the file, and then replaces the pages of
-//! the database with it in one transaction.
+//! [`Node::load`](crate::Node::load): checks a private copy of the file, and then replaces the
+//! pages of the database with it in one transaction.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

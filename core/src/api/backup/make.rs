@@ -141,7 +141,8 @@ impl Job {
         Ok(BackupSummary { index, bytes, warnings: Vec::new() })
     }
 
-    /// Builds the backup in `folder`, and returns its path and its log index. Errors call it `name`.
+    /// Builds the backup in `folder`, and returns its path and its log index. Errors call it
+    /// `name`.
     pub(super) fn produce(&self, folder: &Path, name: &Path) -> Result<(PathBuf, u64)> {
         let Job { options, limits, .. } = self;
         let mut file = folder.join("copy");

@@ -1,5 +1,5 @@
-//! Online backups to a file or stream, and loading a file into the cluster. Both run in the caller's
-//! process, on an ordinary connection.
+//! Online backups to a file or stream, and loading a file into the cluster. Both run in the
+//! caller's process, on an ordinary connection.
 //!
 //! [`make`] and [`load`] work on files; [`steps`] and [`upload`] are their streaming forms.
 

@@ -22,7 +22,8 @@ pub(crate) struct Scratch {
 }
 
 impl Scratch {
-    /// Creates a folder, in the data directory if that has room for two copies of the database. Blocks.
+    /// Creates a folder, in the data directory if that has room for two copies of the database.
+    /// Blocks.
     pub(super) fn new(node: &Backend) -> Result<Scratch> {
         let mount = node.sql().pool.mount();
         let bytes = files::len(&mount.path(&node.sql().database)).unwrap_or(0);

@@ -76,7 +76,8 @@ impl Upload {
     /// As [`Node::load`](crate::Node::load).
     pub async fn finish(&self, options: LoadOptions) -> Result<BackupSummary> {
         let received = self.take(&mut *self.state.lock().await, Vec::new()).await?;
-        // A pipe whose writer failed yields nothing or a newline. SQLite accepts both as a database.
+        // A pipe whose writer failed yields nothing or a newline. SQLite accepts both as a
+        // database.
         if files::len(&received.path).is_ok_and(|bytes| bytes <= 1) {
             return Err(Error::new(
                 ErrorCode::ConfigLoad,

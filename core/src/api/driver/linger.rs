@@ -55,7 +55,8 @@ struct Usage {
 ///
 /// The handle stays open for two seconds after its last share is released, or until
 /// [`close_shared`] if the owner forked while it was in use. It closes at once if it is in memory,
-/// is `exclusive`, has failed, or owns a directory on Windows, which could not be deleted meanwhile.
+/// is `exclusive`, has failed, or owns a directory on Windows, which could not be deleted
+/// meanwhile.
 pub struct SharedNode {
     entry: Arc<Entry>,
     /// [`fork::count`] when the share was taken; `None` once it is released.

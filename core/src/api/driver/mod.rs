@@ -1,5 +1,5 @@
-//! Building blocks for drivers: those that open a node's [`file()`] with a real SQLite driver, and those
-//! that adapt a [`Session`](crate::Session). Applications do not need this module.
+//! Building blocks for drivers: those that open a node's [`file()`] with a real SQLite driver, and
+//! those that adapt a [`Session`](crate::Session). Applications do not need this module.
 
 mod generated;
 mod linger;
@@ -60,10 +60,10 @@ pub struct File {
     pub pragma: String,
 }
 
-/// Describes the database of `node` for a driver whose SQLite has the VFS. The node must stay open for as
-/// long as the driver's connections. Reads default to [`default_consistency`], and `timeout`, which limits
-/// the wait for other nodes, to the one that was passed to the node, or else to `QUORUMLITE_TIMEOUT`.
-/// On a device with a token, such a connection cannot write.
+/// Describes the database of `node` for a driver whose SQLite has the VFS. The node must stay open
+/// for as long as the driver's connections. Reads default to [`default_consistency`], and
+/// `timeout`, which limits the wait for other nodes, to the one that was passed to the node, or
+/// else to `QUORUMLITE_TIMEOUT`. On a device with a token, such a connection cannot write.
 ///
 /// # Errors
 /// `Closed`.

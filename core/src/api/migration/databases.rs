@@ -64,15 +64,15 @@ async fn apply(node: &Node, transaction: &Transaction, migration: &Migration) ->
 }
 
 impl Node {
-    /// Creates the database `name` on all nodes, and returns a [handle](Node::database) on it. It is
-    /// empty, or has all of `migrations`: they run in the transaction that creates it.
+    /// Creates the database `name` on all nodes, and returns a [handle](Node::database) on it. It
+    /// is empty, or has all of `migrations`: they run in the transaction that creates it.
     ///
     /// A name has 1 to 200 bytes, and must be valid as a relative path, such as `users/ann`.
     ///
     /// # Errors
     /// `Config` if it exists (`CONFIG_EXISTS`) or the name is invalid (`CONFIG_INVALID`);
-    /// that of a migration; otherwise as [`Node::execute`]. Nothing is created then, unless the error says
-    /// that it [may be applied](Error::maybe_applied).
+    /// that of a migration; otherwise as [`Node::execute`]. Nothing is created then, unless the
+    /// error says that it [may be applied](Error::maybe_applied).
     pub fn create_database(
         &self,
         name: &str,
@@ -93,11 +93,13 @@ impl Node {
         })
     }
 
-    /// [Migrates](Node::migrate) every database whose name matches `pattern`, several at once, and returns
-    /// how many of them had pending migrations. `on_progress` is called after each database.
+    /// [Migrates](Node::migrate) every database whose name matches `pattern`, several at once, and
+    /// returns how many of them had pending migrations. `on_progress` is called after each
+    /// database.
     ///
-    /// In the pattern, `*` stands for any text, and never matches `main`. Each database records its own
-    /// migrations, so after a crash or an error, calling this again continues with those that are left.
+    /// In the pattern, `*` stands for any text, and never matches `main`. Each database records its
+    /// own migrations, so after a crash or an error, calling this again continues with those that
+    /// are left.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -111,8 +113,9 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// As [`Node::migrate`]. If a database fails, the others are still migrated, and the error then names
-    /// the first one and says how many have failed. Only the loss of the cluster ends the call early.
+    /// As [`Node::migrate`]. If a database fails, the others are still migrated, and the error then
+    /// names the first one and says how many have failed. Only the loss of the cluster ends the
+    /// call early.
     pub async fn migrate_databases(
         &self,
         pattern: &str,
@@ -128,7 +131,8 @@ impl Node {
         Ok(migrated)
     }
 
-    /// Like [`Node::migrate_databases`], one database at a time. Nothing runs before the first step.
+    /// Like [`Node::migrate_databases`], one database at a time. Nothing runs before the first
+    /// step.
     pub fn databases_migrator(&self, pattern: &str, migrations: Migrations) -> DatabasesMigrator {
         let start = start(self.clone(), pattern.to_owned(), migrations);
         DatabasesMigrator(tokio::sync::Mutex::new((Some(boxed(start)), None)))

@@ -12,8 +12,8 @@ use super::definition::Migration;
 use crate::api::node::Node;
 use crate::options::ReadOptions;
 
-const CREATE: &str = "CREATE TABLE IF NOT EXISTS quorumlite_migrations(version INTEGER PRIMARY KEY, \
-                      name TEXT NOT NULL, checksum TEXT, applied_at TEXT NOT NULL)";
+const CREATE: &str = "CREATE TABLE IF NOT EXISTS quorumlite_migrations(version INTEGER PRIMARY \
+                      KEY, name TEXT NOT NULL, checksum TEXT, applied_at TEXT NOT NULL)";
 const RECORD: &str = "INSERT INTO quorumlite_migrations VALUES (?, ?, ?, CURRENT_TIMESTAMP)";
 const EXISTS: &str = "SELECT 1 FROM sqlite_schema WHERE name = 'quorumlite_migrations'";
 const ALL: &str = "SELECT version, name, checksum FROM quorumlite_migrations";
@@ -91,7 +91,8 @@ fn changed(migration: &Migration, name: &str) -> Error {
         None => "it was SQL and is now a function".to_owned(),
     };
     let message = format!(
-        "{title} has changed since it was applied ({how}): restore it, and put the change into a new migration"
+        "{title} has changed since it was applied ({how}): restore it, and put the change into a \
+         new migration"
     );
     Error::new(ErrorCode::ConfigMigration, message)
 }

@@ -42,8 +42,8 @@ impl Node {
     /// cluster, even with concurrent callers. On return, this node reads the new schema. If none is
     /// pending, nothing is written, and a dial-out replica needs no connection.
     ///
-    /// A migration may have any size. It holds the write lock, so a function must write only through
-    /// its transaction.
+    /// A migration may have any size. It holds the write lock, so a function must write only
+    /// through its transaction.
     ///
     /// A database that a newer application has migrated further is not an error: see
     /// [`MigrationReport::newer`].
@@ -111,8 +111,8 @@ pub struct Migrator(tokio::sync::Mutex<Option<Run>>);
 /// The result of [`Migrator::next`].
 #[derive(Debug)]
 pub enum MigrationStep {
-    /// Call this migration's function. Then call [`Migrator::next`] on success, [`Migrator::prepare_retry`]
-    /// on a `Conflict`, or [`Migrator::close`] on any other error.
+    /// Call this migration's function. Then call [`Migrator::next`] on success,
+    /// [`Migrator::prepare_retry`] on a `Conflict`, or [`Migrator::close`] on any other error.
     Call {
         /// The migration's version.
         version: u64,
@@ -249,7 +249,8 @@ impl Run {
                 return Ok(MigrationStep::Done(report));
             };
             if self.done.contains(&migration.version) {
-                let reason = "it was applied but is missing from quorumlite_migrations: do not modify that table";
+                let reason = "it was applied but is missing from quorumlite_migrations: do not \
+                              modify that table";
                 return Err(invalid_migration(reason).context(migration.title()));
             }
             let in_transaction = self.transaction.is_some();
@@ -274,7 +275,8 @@ impl Run {
         }
     }
 
-    /// The report, if nothing is pending. Asks the cluster only if the local replica lacks a migration.
+    /// The report, if nothing is pending. Asks the cluster only if the local replica lacks a
+    /// migration.
     async fn already_applied(&self) -> Result<Option<MigrationReport>> {
         for level in [Consistency::Session, Consistency::Linearizable] {
             let read = ReadOptions { consistency: Some(level), ..ReadOptions::default() };
@@ -404,7 +406,8 @@ pub(super) async fn run_statements(
     Ok(())
 }
 
-/// Fails if a row lacks its parent, after a migration that has turned the default of foreign keys off.
+/// Fails if a row lacks its parent, after a migration that has turned the default of foreign keys
+/// off.
 pub(super) async fn check_references(
     transaction: &Transaction,
     keys_off: bool,

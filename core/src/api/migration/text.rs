@@ -58,8 +58,9 @@ impl Statements {
     fn take(&mut self, sql: &str, line: usize) -> Result<()> {
         let is = |keywords: &[&str]| is_one_of(first_keyword(sql), keywords);
         match setting_of(sql) {
-            // Foreign keys stay off once disabled. Some tools enable them between table rebuilds, and the
-            // next DROP would then cascade. A dangling reference, in contrast, is detected at the end.
+            // Foreign keys stay off once disabled. Some tools enable them between table rebuilds,
+            // and the next DROP would then cascade. A dangling reference, in contrast, is detected
+            // at the end.
             Some((ConnectionSetting::ForeignKeys, _)) if self.are_keys_off() => {}
             Some((setting, is_on)) => self.settings = self.settings.with(setting, is_on),
             // The whole migration is one transaction anyway.

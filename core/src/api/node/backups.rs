@@ -86,12 +86,13 @@ impl Node {
         Backup::new(&self.backend, path, options)
     }
 
-    /// Lists this cluster's full backups in the store of [`Config::backups`](crate::Config::backups),
-    /// oldest first. Returns `None` if this node lacks that option.
+    /// Lists this cluster's full backups in the store of
+    /// [`Config::backups`](crate::Config::backups), oldest first. Returns `None` if this node lacks
+    /// that option.
     ///
     /// # Errors
-    /// `Forbidden` (`FORBIDDEN_CREDENTIALS`) or `Unavailable` (`BACKUP_FAILED`) if the store cannot be
-    /// listed; `Closed`.
+    /// `Forbidden` (`FORBIDDEN_CREDENTIALS`) or `Unavailable` (`BACKUP_FAILED`) if the store cannot
+    /// be listed; `Closed`.
     pub fn stored_backups(&self) -> impl Future<Output = Result<Option<Vec<StoredBackup>>>> + Send {
         boxed(async move {
             match self.ask(admin_call::Call::StoredBackups(Empty {}), None).await? {
@@ -137,11 +138,12 @@ impl Node {
     /// Replaces **the entire database** on all nodes with a SQLite file or a SQL dump. It can
     /// be called on any node, and takes effect atomically at one log index.
     ///
-    /// The file is only read, and may be compressed with gzip. It is copied and checked before anything
-    /// changes. Its pages then replace the database's in one transaction, which holds the write lock and
-    /// goes through the log, so each node temporarily needs about four times its size in free space.
-    /// Open connections carry on, and feeds record the difference. Locks, idempotency keys and tokens
-    /// are kept. Any [warnings about the settings](Node::load_warnings) are logged and returned.
+    /// The file is only read, and may be compressed with gzip. It is copied and checked before
+    /// anything changes. Its pages then replace the database's in one transaction, which holds the
+    /// write lock and goes through the log, so each node temporarily needs about four times its
+    /// size in free space. Open connections carry on, and feeds record the difference. Locks,
+    /// idempotency keys and tokens are kept. Any [warnings about the settings](Node::load_warnings)
+    /// are logged and returned.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -186,7 +188,8 @@ impl Node {
 
     /// Describes how the current schema behaves differently here than with the defaults of rqlite
     /// and SQLite: enforced foreign keys, and views and triggers that fail on strings in double
-    /// quotes. Each warning names the option that changes that. Call it after loading a file or a dump.
+    /// quotes. Each warning names the option that changes that. Call it after loading a file or a
+    /// dump.
     ///
     /// # Errors
     /// As [`Node::query`].

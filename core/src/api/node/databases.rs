@@ -10,8 +10,8 @@ use crate::ipc::protocol::DropDatabase;
 use crate::ipc::protocol::admin_command::Command;
 
 impl Node {
-    /// The names of the node's databases: first `main`, and then the others, sorted. A device has only
-    /// those of its token. The answer is as fresh as this handle's reads.
+    /// The names of the node's databases: first `main`, and then the others, sorted. A device has
+    /// only those of its token. The answer is as fresh as this handle's reads.
     ///
     /// # Errors
     /// As [`Node::query`].
@@ -27,8 +27,8 @@ impl Node {
         })
     }
 
-    /// The names of the databases that this replica has now, sorted. It needs no leader, and includes
-    /// `main` only after its first commit.
+    /// The names of the databases that this replica has now, sorted. It needs no leader, and
+    /// includes `main` only after its first commit.
     #[doc(hidden)]
     pub async fn stored_databases(&self) -> Result<Vec<String>> {
         self.backend.find_databases(vec![MAIN.to_owned(), "*".to_owned()]).await
@@ -44,11 +44,11 @@ impl Node {
         self.backend.find_databases(vec![pattern.to_owned()]).await
     }
 
-    /// A handle whose SQL, live queries, feeds, idempotency keys, migrations and backups belong to the
-    /// database `name`. Its other calls act on the node, as this handle's do.
+    /// A handle whose SQL, live queries, feeds, idempotency keys, migrations and backups belong to
+    /// the database `name`. Its other calls act on the node, as this handle's do.
     ///
-    /// It holds no resources, so it is cheap to get one for each request. It works until this handle is
-    /// closed, and closing it does nothing.
+    /// It holds no resources, so it is cheap to get one for each request. It works until this
+    /// handle is closed, and closing it does nothing.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -94,11 +94,11 @@ impl Node {
         is_known().await?.then_some(()).ok_or_else(unknown)
     }
 
-    /// Deletes the database `name` on all nodes and devices, with its feeds and idempotency keys. Tokens
-    /// that name it lose that name, so they do not cover a later database that has it.
+    /// Deletes the database `name` on all nodes and devices, with its feeds and idempotency keys.
+    /// Tokens that name it lose that name, so they do not cover a later database that has it.
     ///
-    /// This waits for a transaction that holds its write lock. Each node keeps the file for an hour, in
-    /// `databases/dropped` of its data directory.
+    /// This waits for a transaction that holds its write lock. Each node keeps the file for an
+    /// hour, in `databases/dropped` of its data directory.
     ///
     /// # Errors
     /// `Config` if there is no such database (`CONFIG_DATABASE_UNKNOWN`), or for `main`

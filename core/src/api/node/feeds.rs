@@ -46,7 +46,8 @@ impl Node {
         boxed(async move { catalog::resume(&self.backend, &name?).await })
     }
 
-    /// Lists the feeds of this handle's database by name. The answer is as fresh as this handle's reads.
+    /// Lists the feeds of this handle's database by name. The answer is as fresh as this handle's
+    /// reads.
     ///
     /// # Errors
     /// As [`Node::query`].
@@ -107,7 +108,8 @@ impl Node {
     /// [`Feed::ack`], it is not limited to the active consumer.
     ///
     /// # Errors
-    /// As [`Node::feed`] and [`Node::execute`]; `CONFIG_FEED` if the feed has not reached `position`.
+    /// As [`Node::feed`] and [`Node::execute`]; `CONFIG_FEED` if the feed has not reached
+    /// `position`.
     pub fn ack_feed(&self, name: &str, position: u64) -> impl Future<Output = Result<()>> + Send {
         let name = self.full_name(name);
         boxed(async move { catalog::acknowledge(&self.backend, &name?, position).await })

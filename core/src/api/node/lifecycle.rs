@@ -8,8 +8,9 @@ use crate::ipc::protocol::admin_command::Command;
 
 impl Node {
     /// Disconnects the node from its cluster until [`Node::resume`], for example while a mobile
-    /// application is in the background. A leader first transfers leadership, and any node waits to apply
-    /// the writes whose calls have returned. Together, that takes at most two seconds. Idempotent.
+    /// application is in the background. A leader first transfers leadership, and any node waits to
+    /// apply the writes whose calls have returned. Together, that takes at most two seconds.
+    /// Idempotent.
     ///
     /// Local reads and live queries keep working, and so do the writes of a cluster's only voter.
     /// Calls that need another node fail with `SUSPENDED`, on a member after their timeout. This

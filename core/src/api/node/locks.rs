@@ -54,10 +54,12 @@ impl Node {
     }
 
     /// Returns the holder of the lock `name`, or `None` if it is free or this node has seen no
-    /// renewal within its time to live. The answer is as fresh as this handle's reads and may already be outdated.
+    /// renewal within its time to live. The answer is as fresh as this handle's reads and may
+    /// already be outdated.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_INVALID`) if the name is not 1 to 255 bytes long. Otherwise as [`Node::query`].
+    /// `Config` (`CONFIG_INVALID`) if the name is not 1 to 255 bytes long. Otherwise as
+    /// [`Node::query`].
     pub fn lock_holder(
         &self,
         name: &str,

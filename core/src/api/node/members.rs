@@ -52,7 +52,8 @@ impl Node {
     }
 
     /// Makes a voter a learner, which keeps its replica but does not vote, even after a restart
-    /// with the same options. Does nothing to a learner. `force` works as for [`Node::remove_member`].
+    /// with the same options. Does nothing to a learner. `force` works as for
+    /// [`Node::remove_member`].
     ///
     /// # Errors
     /// As [`Node::remove_member`].

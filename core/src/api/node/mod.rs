@@ -64,22 +64,23 @@ impl Node {
         }
     }
 
-    /// Whether this process owns the node. Otherwise the handle is a client of the process that does.
-    /// A takeover can change this to true, and nothing changes it back.
+    /// Whether this process owns the node. Otherwise the handle is a client of the process that
+    /// does. A takeover can change this to true, and nothing changes it back.
     pub fn is_owner(&self) -> bool {
         matches!(self.backend.route(), Route::Local(_))
     }
 
     /// Closes this handle. Closing the owner's last one transfers leadership, stops the node and
-    /// releases its directory. One of its clients then takes over, and their transactions continue unless
-    /// another writer has got the lock meanwhile.
+    /// releases its directory. One of its clients then takes over, and their transactions continue
+    /// unless another writer has got the lock meanwhile.
     ///
     /// Running reads and open transactions fail with `Closed`. Writes
     /// in progress get two seconds to finish, and [queued writes](Node::enqueue) five. Idempotent;
     /// dropping the future does not stop the shutdown.
     ///
-    /// Before the node stops, its HTTP server gets [`DRAIN_TIMEOUT`](crate::api::http::DRAIN_TIMEOUT) to
-    /// answer the requests in progress. Closing a handle from [`Node::database`] does nothing.
+    /// Before the node stops, its HTTP server gets
+    /// [`DRAIN_TIMEOUT`](crate::api::http::DRAIN_TIMEOUT) to answer the requests in progress.
+    /// Closing a handle from [`Node::database`] does nothing.
     ///
     /// # Errors
     /// `Timeout` (`TIMEOUT_MAYBE_APPLIED`), once, if queued writes did not finish. The handle is

@@ -156,8 +156,9 @@ impl Outbox {
         let body = |call| request::Body::Outbox(OutboxCall { call: Some(call) });
         match (self.node.backend.route(), call) {
             (_, Call::Add(_)) if self.node.backend.sql().fence.is_some() => boxed(async {
-                let message = "the one active instance of `quorumlite run` cannot use the outbox, which would \
-                               send its writes after it has been replaced: write directly, or use --instances all";
+                let message = "the one active instance of `quorumlite run` cannot use the outbox, \
+                               which would send its writes after it has been replaced: write \
+                               directly, or use --instances all";
                 Err(Error::invalid(message))
             }),
             (Route::Local(node), call) => boxed(run(node, call, timeout)),

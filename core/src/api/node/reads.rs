@@ -116,9 +116,9 @@ impl Node {
         Watch::open(&self.backend, &self.dispatcher, Statement::new(sql, params)).await
     }
 
-    /// For drivers: the tables that any node has written after the log index `after`, or from now on
-    /// without one. It includes this handle's finished writes. With `wait`, it waits until there is
-    /// such a table. Cancel safe.
+    /// For drivers: the tables that any node has written after the log index `after`, or from now
+    /// on without one. It includes this handle's finished writes. With `wait`, it waits until there
+    /// is such a table. Cancel safe.
     ///
     /// # Errors
     /// As [`Node::query`]. The call can be repeated with the same index.

@@ -12,9 +12,10 @@ use crate::ipc::protocol::admin_command::Command;
 use crate::ipc::protocol::{Empty, body_of};
 
 impl Node {
-    /// Resets log time, by which idempotency keys and tokens expire, to the leader's clock on all nodes. Log
-    /// time never decreases otherwise, so one write under a clock that was far ahead freezes it.
-    /// This can be called on any node, and returns when that node has applied the reset.
+    /// Resets log time, by which idempotency keys and tokens expire, to the leader's clock on all
+    /// nodes. Log time never decreases otherwise, so one write under a clock that was far ahead
+    /// freezes it. This can be called on any node, and returns when that node has applied the
+    /// reset.
     ///
     /// # Errors
     /// `Config` (`CONFIG_INVALID`) if log time is not ahead of the leader's clock; `Unavailable` or
@@ -26,8 +27,8 @@ impl Node {
         self.admin(Command::ResetClock(Empty {}), timeout)
     }
 
-    /// A hash of the pages of all local databases, and the applied index that it belongs to. Two nodes
-    /// at the same index have the same hash.
+    /// A hash of the pages of all local databases, and the applied index that it belongs to. Two
+    /// nodes at the same index have the same hash.
     ///
     /// # Errors
     /// `Closed`.

@@ -11,18 +11,19 @@ use crate::ipc::protocol::admin_call::Call;
 use crate::ipc::protocol::{Empty, IssueToken, body_of, to_micros};
 
 impl Node {
-    /// Returns a value for the option [`Config::token`](crate::Config::token), with which one device can
-    /// replicate `databases`, and learns nothing about others. By default that is only this handle's database. In a
-    /// name, `*` stands for any text, and never matches `main`. The cluster keeps only the token's hash, so it
-    /// cannot be shown again.
+    /// Returns a value for the option [`Config::token`](crate::Config::token), with which one
+    /// device can replicate `databases`, and learns nothing about others. By default that is only
+    /// this handle's database. In a name, `*` stands for any text, and never matches `main`. The
+    /// cluster keeps only the token's hash, so it cannot be shown again.
     ///
-    /// `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is replaced and
-    /// the device keeps its outbox. `expires` is the lifetime from now; by default there is no limit.
-    /// With `rights` set to [`Rights::Write`], the device may also change rows in any table.
+    /// `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is replaced
+    /// and the device keeps its outbox. `expires` is the lifetime from now; by default there is no
+    /// limit. With `rights` set to [`Rights::Write`], the device may also change rows in any table.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_INVALID`) for an invalid name, lifetime or list, or a node without a secret or
-    /// certificates. Otherwise as [`Node::execute`]; after an unknown outcome, call it again.
+    /// `Config` (`CONFIG_INVALID`) for an invalid name, lifetime or list, or a node without a
+    /// secret or certificates. Otherwise as [`Node::execute`]; after an unknown outcome, call it
+    /// again.
     pub fn issue_token(
         &self,
         name: &str,
@@ -37,8 +38,8 @@ impl Node {
         boxed(async move { body_of!(Text, self.ask(Call::IssueToken(token), None).await?) })
     }
 
-    /// Revokes the token `name`. No later write of the device is applied, and each member closes its
-    /// connections when it applies the revocation. The device keeps the data that it has.
+    /// Revokes the token `name`. No later write of the device is applied, and each member closes
+    /// its connections when it applies the revocation. The device keeps the data that it has.
     ///
     /// # Errors
     /// `Config` (`CONFIG_INVALID`) if there is no such token. Otherwise as [`Node::execute`].
@@ -47,7 +48,8 @@ impl Node {
         boxed(async move { self.ask(call, None).await.map(drop) })
     }
 
-    /// Lists the tokens by name, including expired ones. The answer is as fresh as this handle's reads.
+    /// Lists the tokens by name, including expired ones. The answer is as fresh as this handle's
+    /// reads.
     ///
     /// # Errors
     /// As [`Node::query`].

@@ -126,8 +126,9 @@ impl Node {
         self.backend.write(statements, options).await
     }
 
-    /// Runs independent writes in order, each with an optional [idempotency key](WriteOptions::key).
-    /// Groups of up to 512 writes or 1 MiB share one log entry, and `timeout` applies to each group.
+    /// Runs independent writes in order, each with an optional
+    /// [idempotency key](WriteOptions::key). Groups of up to 512 writes or 1 MiB share one log
+    /// entry, and `timeout` applies to each group.
     ///
     /// Returns the result of each write, with the errors of [`Node::execute`]. If the cluster does
     /// not answer a group, later groups are not sent and have no results.
@@ -205,10 +206,10 @@ impl Node {
     /// Runs a SQL script, such as a `.dump`. Unless it has its own BEGIN and COMMIT, it is one
     /// transaction. The timeout applies to each statement, and is 60 seconds by default.
     ///
-    /// It runs on a connection of its own, as in a [`Session`](crate::Session), and each transaction
-    /// holds the write lock. As in SQLite's shell, strings may have double quotes. `PRAGMA foreign_keys`
-    /// works anywhere; after BEGIN it lasts until the end of that transaction. Foreign keys are not
-    /// checked for the rows of a dump by Python's `iterdump`.
+    /// It runs on a connection of its own, as in a [`Session`](crate::Session), and each
+    /// transaction holds the write lock. As in SQLite's shell, strings may have double quotes.
+    /// `PRAGMA foreign_keys` works anywhere; after BEGIN it lasts until the end of that
+    /// transaction. Foreign keys are not checked for the rows of a dump by Python's `iterdump`.
     ///
     /// ```
     /// # use quorumlite::*;

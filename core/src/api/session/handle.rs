@@ -24,11 +24,13 @@ const MAX_UNSTREAMED_BYTES: usize = 1 << 20;
 /// A SQLite connection of its own, from [`Node::session`](crate::Node::session).
 ///
 /// All of SQLite works: transactions and savepoints as SQL, PRAGMAs, temporary tables and triggers,
-/// ATTACH, functions and extensions. A transaction takes the database's write lock at its first write or
-/// at BEGIN IMMEDIATE, and waits for it up to the timeout or `PRAGMA busy_timeout`. BEGIN CONCURRENT is
-/// [optimistic](crate::Transaction) instead, as are all transactions of a device with a token.
+/// ATTACH, functions and extensions. A transaction takes the database's write lock at its first
+/// write or at BEGIN IMMEDIATE, and waits for it up to the timeout or `PRAGMA busy_timeout`. BEGIN
+/// CONCURRENT is [optimistic](crate::Transaction) instead, as are all transactions of a device with
+/// a token.
 ///
-/// It runs in this process. If another process owns the node and stops, it continues under the next owner.
+/// It runs in this process. If another process owns the node and stops, it continues under the next
+/// owner.
 ///
 /// Clones share the session, which runs one statement at a time. Dropping the last rolls back.
 #[derive(Clone)]
@@ -68,9 +70,9 @@ impl Session {
         self.run(Statement::new(sql, params), false).await.map(|(result, _)| result)
     }
 
-    /// As [`Session::execute`], without a limit on the size of a query's result. The rows of a large
-    /// result come from the stream instead, as in [`Transaction::query_stream`]. Later statements,
-    /// COMMIT and ROLLBACK do not affect the stream.
+    /// As [`Session::execute`], without a limit on the size of a query's result. The rows of a
+    /// large result come from the stream instead, as in [`Transaction::query_stream`]. Later
+    /// statements, COMMIT and ROLLBACK do not affect the stream.
     ///
     /// [`Transaction::query_stream`]: crate::Transaction::query_stream
     ///
@@ -125,8 +127,8 @@ impl Session {
             .await
     }
 
-    /// Runs `sql` once for each of `rows`, atomically. The result has the total number of changes, the
-    /// last inserted rowid, and no rows.
+    /// Runs `sql` once for each of `rows`, atomically. The result has the total number of changes,
+    /// the last inserted rowid, and no rows.
     ///
     /// # Errors
     /// As [`Session::execute_batch`].
@@ -185,8 +187,9 @@ impl Session {
         }
     }
 
-    /// Like [`Node::query_stream`](crate::Node::query_stream), outside a transaction. Returns `None` if
-    /// the statement may need the session's own connection: call [`Session::execute_streaming`].
+    /// Like [`Node::query_stream`](crate::Node::query_stream), outside a transaction. Returns
+    /// `None` if the statement may need the session's own connection: call
+    /// [`Session::execute_streaming`].
     ///
     /// # Errors
     /// As [`Node::query_stream`](crate::Node::query_stream), even with `lossy_text`.
@@ -234,8 +237,9 @@ impl Session {
             .await
     }
 
-    /// Adds a function of `arity` arguments, or of any number. If it `is_deterministic`, SQLite may reuse
-    /// its results, and indexes may call it. It runs on the node's threads, and must not use this session.
+    /// Adds a function of `arity` arguments, or of any number. If it `is_deterministic`, SQLite may
+    /// reuse its results, and indexes may call it. It runs on the node's threads, and must not use
+    /// this session.
     ///
     /// ```
     /// # use quorumlite::{Config, Node, Value};
@@ -304,8 +308,8 @@ impl Session {
             .await
     }
 
-    /// Loads an [SQLite extension](https://www.sqlite.org/loadext.html) into this session. This runs
-    /// native code, so the library must be trusted.
+    /// Loads an [SQLite extension](https://www.sqlite.org/loadext.html) into this session. This
+    /// runs native code, so the library must be trusted.
     ///
     /// # Errors
     /// `Sql` (`SQLITE_ERROR`) if the library cannot be loaded.
@@ -322,8 +326,8 @@ impl Session {
             .await
     }
 
-    /// Whether the session has created a temporary object. Names may then resolve differently than in
-    /// other sessions, which matters to pools.
+    /// Whether the session has created a temporary object. Names may then resolve differently than
+    /// in other sessions, which matters to pools.
     pub fn has_temporary(&self) -> bool {
         self.connection.status().has_temporary
     }
@@ -356,8 +360,8 @@ impl Session {
         self.connection.node().position_upper_bound().max(self.options.after)
     }
 
-    /// Cancels the running statement, and rolls back any transaction. Later calls fail with `Closed`.
-    /// Idempotent.
+    /// Cancels the running statement, and rolls back any transaction. Later calls fail with
+    /// `Closed`. Idempotent.
     pub async fn close(&self) {
         self.connection.close().await;
     }

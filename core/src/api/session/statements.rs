@@ -39,8 +39,8 @@ pub(crate) fn execute(
         return Err(Error::new(ErrorCode::ForbiddenRights, message));
     }
     if state.has_token() && changes_like(&statement.sql) {
-        let message = "PRAGMA case_sensitive_like is not available on a device with a token, because the \
-                       leader runs its writes: use GLOB";
+        let message = "PRAGMA case_sensitive_like is not available on a device with a token, \
+                       because the leader runs its writes: use GLOB";
         return Err(Error::new(ErrorCode::ForbiddenPragma, message));
     }
     let run = |state: &mut State, statement| {
@@ -65,7 +65,8 @@ pub(crate) fn execute(
     reporting(state, |state| run(state, statement))
 }
 
-/// Migration tools turn foreign keys off after BEGIN to rebuild a table. Its DROP must not cascade then.
+/// Migration tools turn foreign keys off after BEGIN to rebuild a table. Its DROP must not cascade
+/// then.
 fn keep_children(state: &mut State, statement: &mut Statement) {
     let Some(open) = state.transaction() else { return };
     match first_keyword(&statement.sql) {
@@ -148,7 +149,8 @@ fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limi
     let (mode, sql) = transaction_mode(sql, default);
     let sql = &*sql;
     let control = state.connection()?.access(sql, &Limits::none())?.control.clone();
-    // SQLite leaves a transaction open when its COMMIT fails, so libraries repeat that or send a ROLLBACK.
+    // SQLite leaves a transaction open when its COMMIT fails, so libraries repeat that or send a
+    // ROLLBACK.
     if let Some(Control::Rollback | Control::Commit) = control
         && let Some(error) = state.check().err().or_else(|| state.failed_commit.take())
     {

@@ -22,16 +22,16 @@ const OVER: ErrorCode = ErrorCode::ConfigTransactionOver;
 /// [`Node::transaction`](crate::Node::transaction). It runs in this process, and may have any size.
 ///
 /// By default it is **optimistic**: it works on a snapshot plus its own writes, and blocks no other
-/// writer. At the commit, the leader runs its statements again. If any result that you saw differs then,
-/// it fails with `Conflict` and nothing is applied. Results are compared by value, so a concurrent write
-/// that leaves them unchanged is no conflict. Its snapshot delays WAL checkpoints, so it is released
-/// after [`idle_timeout`](TransactionOptions::idle_timeout) or
+/// writer. At the commit, the leader runs its statements again. If any result that you saw differs
+/// then, it fails with `Conflict` and nothing is applied. Results are compared by value, so a
+/// concurrent write that leaves them unchanged is no conflict. Its snapshot delays WAL checkpoints,
+/// so it is released after [`idle_timeout`](TransactionOptions::idle_timeout) or
 /// [`total_timeout`](TransactionOptions::total_timeout). Earlier work can still be committed, but
 /// further statements fail.
 ///
 /// In the other [modes](crate::TransactionMode) it holds the database's **write lock**, and other
-/// writers wait. It is rolled back with `BUSY_WRITE_LOCK_LOST` after its total timeout, or after its
-/// idle timeout if a writer is waiting.
+/// writers wait. It is rolled back with `BUSY_WRITE_LOCK_LOST` after its total timeout, or after
+/// its idle timeout if a writer is waiting.
 ///
 /// Dropping the last clone, or a statement's future, rolls back.
 #[derive(Clone)]
@@ -43,8 +43,8 @@ pub struct Transaction {
     is_managed: bool,
 }
 
-/// Ends the streams that compute their rows on demand. They share the connection, and would outlive the
-/// transaction's last handle.
+/// Ends the streams that compute their rows on demand. They share the connection, and would outlive
+/// the transaction's last handle.
 struct Streams(Cancel);
 
 impl Streams {
@@ -96,11 +96,11 @@ impl Transaction {
 
     /// Streams a result of any size. Streams and other statements can be interleaved.
     ///
-    /// In a transaction that may write, the query runs to its end at once, and most of its rows wait in
-    /// a temporary file. The stream is independent of the transaction from then on.
+    /// In a transaction that may write, the query runs to its end at once, and most of its rows
+    /// wait in a temporary file. The stream is independent of the transaction from then on.
     ///
-    /// In a [`read_only`](crate::TransactionOptions::read_only) one, rows are computed on demand, and the
-    /// stream fails with `CONFIG_TRANSACTION_OVER` once the transaction has ended.
+    /// In a [`read_only`](crate::TransactionOptions::read_only) one, rows are computed on demand,
+    /// and the stream fails with `CONFIG_TRANSACTION_OVER` once the transaction has ended.
     ///
     /// # Errors
     /// As [`Transaction::query`] and [`Node::query_stream`](crate::Node::query_stream).
@@ -234,7 +234,8 @@ impl Transaction {
     /// `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may still be applied.
     pub async fn commit(&self) -> Result<u64> {
         if self.is_managed {
-            let message = "a migration must not commit its transaction: it is committed when the function returns";
+            let message = "a migration must not commit its transaction: it is committed when the \
+                           function returns";
             return Err(Error::new(ErrorCode::ConfigMigration, message));
         }
         self.commit_managed().await

@@ -1,4 +1,5 @@
-//! Interactive transactions: the handle, and its retries after conflicts. [`crate::connection`] runs them.
+//! Interactive transactions: the handle, and its retries after conflicts. [`crate::connection`]
+//! runs them.
 
 mod attempts;
 mod handle;

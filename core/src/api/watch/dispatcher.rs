@@ -67,7 +67,8 @@ pub(crate) struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// A channel that signals later changes of `dependency`, and closes if anything may have changed.
+    /// A channel that signals later changes of `dependency`, and closes if anything may have
+    /// changed.
     pub(super) fn subscribe(&self, dependency: Dependency) -> watch::Receiver<()> {
         self.channels.lock().entry(dependency).or_insert_with(|| watch::channel(()).0).subscribe()
     }

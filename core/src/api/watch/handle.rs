@@ -53,13 +53,14 @@ impl Watch {
     /// not wait for a change. Returns `None` after `timeout`, if there is one, or [`Watch::close`].
     ///
     /// `timeout` limits only the waiting. A query that has started may finish within the node's own
-    /// timeout, so a slow query can be polled. Cancel safe; concurrent callers get different results.
+    /// timeout, so a slow query can be polled. Cancel safe; concurrent callers get different
+    /// results.
     ///
     /// # Errors
     /// The error of the statement if it now fails, for example because its table was dropped.
-    /// Such an error is reported once, and the next call waits for a different outcome. `Timeout` if
-    /// the query exceeded the node's timeout; the next call runs it again. `Closed` if the node was
-    /// closed, or the error that stopped it.
+    /// Such an error is reported once, and the next call waits for a different outcome. `Timeout`
+    /// if the query exceeded the node's timeout; the next call runs it again. `Closed` if the node
+    /// was closed, or the error that stopped it.
     pub async fn next(&self, timeout: Option<Duration>) -> Result<Option<Rows>> {
         // An abandoned poll of the stream may hold the query's lock.
         *self.pending.lock() = None;

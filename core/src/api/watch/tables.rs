@@ -1,7 +1,8 @@
-//! Reports which tables were written, for live queries and for libraries that run their own queries again.
+//! Reports which tables were written, for live queries and for libraries that run their own queries
+//! again.
 //!
-//! The caller keeps a log index, so a call can be cancelled, repeated, or sent to the next owner without
-//! losing a change.
+//! The caller keeps a log index, so a call can be cancelled, repeated, or sent to the next owner
+//! without losing a change.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

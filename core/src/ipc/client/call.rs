@@ -38,8 +38,8 @@ impl Link {
         })
     }
 
-    /// Like [`Link::call`], on a thread that may have no runtime. Returns `None` if there is no reply
-    /// within [`BLOCKING_LIMIT`], and at once on a runtime's only thread.
+    /// Like [`Link::call`], on a thread that may have no runtime. Returns `None` if there is no
+    /// reply within [`BLOCKING_LIMIT`], and at once on a runtime's only thread.
     pub(crate) fn call_blocking(&self, body: &request::Body) -> Option<Reply> {
         if self.shared().runtime.may_need_this_thread() {
             return None;

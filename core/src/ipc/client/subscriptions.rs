@@ -21,8 +21,8 @@ impl RemoteNode {
         self.ask(call.into(), None).await
     }
 
-    /// Sends a call that waits up to `wait` for a change. Without a limit, it also outlasts an owner
-    /// that is missing or suspended.
+    /// Sends a call that waits up to `wait` for a change. Without a limit, it also outlasts an
+    /// owner that is missing or suspended.
     pub(crate) async fn long_poll(
         &self,
         call: Call,

@@ -1,5 +1,5 @@
-//! A client's writes. The client creates their request IDs, and resends them after a takeover, so a new
-//! owner applies none twice.
+//! A client's writes. The client creates their request IDs, and resends them after a takeover, so a
+//! new owner applies none twice.
 
 use std::time::Instant;
 

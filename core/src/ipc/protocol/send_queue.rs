@@ -10,7 +10,8 @@ use quorumlite_base::sync::Mutex;
 use tokio::io::Interest;
 use tokio::sync::Notify;
 
-/// Writes frames in order: on the sender's thread if the socket has room, else in [`SendQueue::run`].
+/// Writes frames in order: on the sender's thread if the socket has room, else in
+/// [`SendQueue::run`].
 pub(crate) struct SendQueue {
     state: Mutex<State>,
     queued: Notify,

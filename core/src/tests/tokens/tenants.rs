@@ -90,7 +90,8 @@ async fn no_request_reveals_or_changes_another_database() {
     for index in 0..=before.index {
         let _ = ask(Method::Follow, follow(start.map(|id| proto::LogId { index, ..id }))).await;
     }
-    // A refusal may repeat the name that the device has sent, and is the same if that does not exist.
+    // A refusal may repeat the name that the device has sent, and is the same if that does not
+    // exist.
     for name in [OTHER, "users/nobody", "main", "", "users/*", "users/ann/../of-bob", "USERS/ANN"] {
         let bodies = [fetch(name), execute(name, "INSERT INTO t VALUES (1)")];
         for (method, body) in [Method::FetchDatabase, Method::Execute].into_iter().zip(bodies) {

@@ -1,4 +1,5 @@
-//! Writes the changes of a [`Database`] to its file, and pins that as an [`Image`]. The methods block.
+//! Writes the changes of a [`Database`] to its file, and pins that as an [`Image`]. The methods
+//! block.
 
 use std::mem;
 
@@ -13,11 +14,12 @@ use crate::storage::errors::is_disk_full;
 use crate::storage::file::Changes;
 
 impl Database {
-    /// Makes the applied state durable unless an image exists, and returns the state that is durable.
+    /// Makes the applied state durable unless an image exists, and returns the state that is
+    /// durable.
     ///
     /// # Errors
-    /// `SQLITE_FULL`, after which it can be called again; `REPLICA_DAMAGED`; `Closed`; any other means
-    /// that this node must stop.
+    /// `SQLITE_FULL`, after which it can be called again; `REPLICA_DAMAGED`; `Closed`; any other
+    /// means that this node must stop.
     pub fn flush(&self) -> Result<Applied> {
         let _flushing = self.0.flushing.lock();
         if InjectedBug::PurgeWithoutBarrier.is_active() {

@@ -30,8 +30,8 @@ use crate::storage::file::{self, File};
 use crate::storage::rows::{Rows, Table};
 use quorumlite_base::token::Device;
 
-/// The system database of a node. Clones share it. A change is visible before the applied index that
-/// includes it. Unless stated otherwise, the methods do not block.
+/// The system database of a node. Clones share it. A change is visible before the applied index
+/// that includes it. Unless stated otherwise, the methods do not block.
 #[derive(Clone)]
 pub struct Database(pub(crate) Arc<Shared>);
 
@@ -221,7 +221,8 @@ impl Database {
             .cloned()
     }
 
-    /// The patterns of the databases that this has, if it was made from a [`View`](crate::proto::View).
+    /// The patterns of the databases that this has, if it was made from a
+    /// [`View`](crate::proto::View).
     pub fn view_patterns(&self) -> Option<Vec<String>> {
         self.0.view.lock().clone().map(|stored| stored.patterns)
     }
@@ -255,8 +256,8 @@ impl Database {
         self.0.feeds.find(name)?.check_acknowledgement(*position, Some(*token), self.leases())
     }
 
-    /// The error for a new transaction on `database` if this replica knows that `key` is used. It has
-    /// the log index of that use. Blocks.
+    /// The error for a new transaction on `database` if this replica knows that `key` is used. It
+    /// has the log index of that use. Blocks.
     ///
     /// # Errors
     /// `REPLICA_DAMAGED`; disk errors.

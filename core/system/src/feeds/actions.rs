@@ -12,7 +12,8 @@ const DEFAULT_MAX_BYTES: u64 = 1 << 30;
 const MAX_NAME_BYTES: usize = 128;
 const MAX_DEFINITION_BYTES: usize = 1 << 20;
 
-/// The name by which the cluster knows the feed `name` of `database`. All other functions here take that.
+/// The name by which the cluster knows the feed `name` of `database`. All other functions here take
+/// that.
 ///
 /// # Errors
 /// `CONFIG_FEED_UNKNOWN` for a name that would lead to another database.
@@ -34,7 +35,8 @@ pub fn lock_name(name: &str) -> String {
     crate::leases::fit_name(format!("quorumlite:feed:{name}"))
 }
 
-/// Creates the feed with the short `name` in `database`. The cluster `cluster_id` sends its webhook.
+/// Creates the feed with the short `name` in `database`. The cluster `cluster_id` sends its
+/// webhook.
 ///
 /// # Errors
 /// `CONFIG_FEED` for an invalid name, table list or size.
@@ -87,9 +89,9 @@ pub fn resume(name: &str, cluster_id: &str) -> Action {
     Action::ResumeFeed(ResumeFeed { name: name.to_owned(), cluster_id: cluster_id.to_owned() })
 }
 
-/// Deletes the records up to `position`, and does nothing if they are already acknowledged. `token` is
-/// that of the consumer's lock; a webhook has none. Even a repeated acknowledgement can advance a
-/// webhook's `FeedState::sealed`.
+/// Deletes the records up to `position`, and does nothing if they are already acknowledged. `token`
+/// is that of the consumer's lock; a webhook has none. Even a repeated acknowledgement can advance
+/// a webhook's `FeedState::sealed`.
 pub fn acknowledge(name: &str, position: u64, token: Option<u64>) -> Action {
     Action::Acknowledge(Acknowledgement { name: name.to_owned(), position, token })
 }

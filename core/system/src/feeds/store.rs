@@ -1,8 +1,8 @@
 //! [`Feeds`]: applies the entries that change feeds, and reads their records.
 //!
-//! A record is stored in parts, under the feed's ID and its own number. The records of a large commit
-//! come in several entries, and stay hidden until the last. If that never comes, the records of the
-//! next commit overwrite them.
+//! A record is stored in parts, under the feed's ID and its own number. The records of a large
+//! commit come in several entries, and stay hidden until the last. If that never comes, the records
+//! of the next commit overwrite them.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -168,7 +168,8 @@ impl Feeds {
         at: (u64, i64),
     ) {
         let mut rest = self.rest.lock();
-        // A database has one decision at a time, so an earlier creation of a feed has been given up.
+        // A database has one decision at a time, so an earlier creation of a feed has been given
+        // up.
         rest.unfinished.retain(|feed| {
             let is_over =
                 feed.definition.as_ref().is_some_and(|definition| definition.database == database)
@@ -215,7 +216,8 @@ impl Feeds {
         }
     }
 
-    /// See `Database::feed_records`. The inner error is about the feed, the outer one about the file.
+    /// See `Database::feed_records`. The inner error is about the feed, the outer one about the
+    /// file.
     pub(crate) fn read(
         &self,
         rows: &Rows,

@@ -12,7 +12,8 @@ use crate::storage::rows::{Rows, Table};
 /// The layout of the rows that this version writes.
 const FORMAT: u32 = 1;
 
-/// The ID of a database's directory. An image has its sender's, which is replaced before it is installed.
+/// The ID of a database's directory. An image has its sender's, which is replaced before it is
+/// installed.
 pub(crate) type Owner = [u8; 16];
 
 /// A log ID: an entry's term and index.

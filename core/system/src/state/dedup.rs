@@ -17,8 +17,9 @@ use crate::storage::rows::{self, Rows, Table};
 
 /// Clients beyond this are dropped, the least recently used first.
 const MAX_CLIENTS: usize = 10_000;
-/// The limit on the results of a **family**: the clients whose IDs have the same high half, as those of
-/// one device do. Beyond it a quarter expire: the lowest sequences of the least recently used clients.
+/// The limit on the results of a **family**: the clients whose IDs have the same high half, as
+/// those of one device do. Beyond it a quarter expire: the lowest sequences of the least recently
+/// used clients.
 const MAX_RESULTS: usize = 16_384;
 /// An outcome of more bytes is large. A shrunken one never is.
 const SMALL_BYTES: usize = 256;
@@ -86,7 +87,8 @@ impl DedupTable {
         }
     }
 
-    /// Records the outcome of a request at the log index `index`, and drops those that it acknowledges.
+    /// Records the outcome of a request at the log index `index`, and drops those that it
+    /// acknowledges.
     pub(crate) fn record(&mut self, index: u64, id: &RequestId, outcome: Vec<u8>) {
         let client = self.clients.entry(id.client()).or_default();
         if client.used != index {
@@ -116,7 +118,8 @@ impl DedupTable {
         }
     }
 
-    /// Makes the requests of the client `id` below `floor` expire. Returns how many results its family has.
+    /// Makes the requests of the client `id` below `floor` expire. Returns how many results its
+    /// family has.
     fn raise_floor(&mut self, id: u128, floor: u64) -> usize {
         let client = self.clients.entry(id).or_default();
         client.floor = client.floor.max(floor);
@@ -131,7 +134,8 @@ impl DedupTable {
         self.count(id, expired, 0)
     }
 
-    /// Records that the client `id` has `after` results in place of `before`. Returns those of its family.
+    /// Records that the client `id` has `after` results in place of `before`. Returns those of its
+    /// family.
     fn count(&mut self, id: u128, before: usize, after: usize) -> usize {
         let family = (id >> 64) as u64;
         let count = self.families.get(&family).unwrap_or(&0) + after - before;

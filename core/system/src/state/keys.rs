@@ -1,5 +1,5 @@
-//! Idempotency keys: the stored results of keyed writes, for clients that retry after a restart. Each
-//! belongs to one database. They expire in the order of their arrival.
+//! Idempotency keys: the stored results of keyed writes, for clients that retry after a restart.
+//! Each belongs to one database. They expire in the order of their arrival.
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{Params, Statement};
@@ -167,7 +167,8 @@ impl KeyTotals {
         now_us.saturating_sub(self.oldest_us)
     }
 
-    /// After the clock was set back, the age is negative. Such a key must not block others for years.
+    /// After the clock was set back, the age is negative. Such a key must not block others for
+    /// years.
     fn is_young(&self, now_us: i64) -> bool {
         (0..MIN_RETENTION_US).contains(&self.age(now_us))
     }

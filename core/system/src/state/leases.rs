@@ -1,13 +1,13 @@
 //! [`Leases`]: the holders of the named locks.
 //!
-//! A lock has one holder in the log, and the fencing token is the log index. Expiry depends on no wall
-//! clock. Each node notes on its monotonic clock when it first saw a renewal, and the leader records
-//! that age in each request for the lock. A node sees a renewal only after its holder has requested it,
-//! so no leader can overestimate the age.
+//! A lock has one holder in the log, and the fencing token is the log index. Expiry depends on no
+//! wall clock. Each node notes on its monotonic clock when it first saw a renewal, and the leader
+//! records that age in each request for the lock. A node sees a renewal only after its holder has
+//! requested it, so no leader can overestimate the age.
 //!
-//! `quorumlite run` holds one of [`FENCED_LOCKS`] while its command runs, and each write of that command
-//! names the holder as its [`Fence`]. The write is refused once the lock has another, however long it
-//! was delayed (Kleppmann, "How to do distributed locking", 2016).
+//! `quorumlite run` holds one of [`FENCED_LOCKS`] while its command runs, and each write of that
+//! command names the holder as its [`Fence`]. The write is refused once the lock has another,
+//! however long it was delayed (Kleppmann, "How to do distributed locking", 2016).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -100,7 +100,8 @@ impl Lease {
         Claim { name: name.to_owned(), holder, ttl_us, node_id }
     }
 
-    /// The remaining time, or 0 if the lease has expired. The age of another renewal does not count.
+    /// The remaining time, or 0 if the lease has expired. The age of another renewal does not
+    /// count.
     fn left_us(&self, age: Option<LeaseAge>) -> i64 {
         let age_us = age.filter(|age| age.renewal == self.renewal).map_or(0, |age| age.elapsed_us);
         self.ttl_us.saturating_sub(age_us).max(0)
@@ -160,8 +161,8 @@ impl Leases {
             .collect()
     }
 
-    /// Sets all ages from the wall clock. This is only for the only member, which may never run for a
-    /// whole `ttl`, and with which no other clock is involved.
+    /// Sets all ages from the wall clock. This is only for the only member, which may never run for
+    /// a whole `ttl`, and with which no other clock is involved.
     pub fn restore(&self, now_us: i64) {
         self.0.send_modify(|all| {
             for seen in all.values_mut() {
@@ -171,8 +172,8 @@ impl Leases {
         });
     }
 
-    /// Checks that the lock `name` has `token`. Expiry is ignored: the holder is exclusive until another
-    /// takes the lock.
+    /// Checks that the lock `name` has `token`. Expiry is ignored: the holder is exclusive until
+    /// another takes the lock.
     ///
     /// # Errors
     /// `LOCK_LOST`.
@@ -184,7 +185,8 @@ impl Leases {
     }
 
     /// # Errors
-    /// `INSTANCE_REPLACED` if there is a `fence` that has none of [`FENCED_LOCKS`]. That is permanent.
+    /// `INSTANCE_REPLACED` if there is a `fence` that has none of [`FENCED_LOCKS`]. That is
+    /// permanent.
     pub fn check_fence(&self, fence: Option<Fence>) -> Result<()> {
         let holds = |name: &&str| self.0.borrow().get(*name).map(|held| held.lease.holder) == fence;
         if fence.is_none() || FENCED_LOCKS.iter().any(holds) {

@@ -1,5 +1,5 @@
-//! The parts of the replicated state. Each is a function of the log, whatever the batching, restarts
-//! and snapshots. Small ones are in memory, and large ones are read from the rows.
+//! The parts of the replicated state. Each is a function of the log, whatever the batching,
+//! restarts and snapshots. Small ones are in memory, and large ones are read from the rows.
 
 pub(crate) mod applied;
 pub(crate) mod catalog;

@@ -1,9 +1,10 @@
 //! What the cluster remembers about durable outboxes.
 //!
-//! An outbox divides its writes into **epochs**, and never continues one after a restart. A directory
-//! restored from a backup therefore reuses sequence numbers only in a new epoch, where they are not
-//! duplicates. The cluster keeps the last sequence number of each epoch, and the error of each rejected
-//! write. Nothing expires with time, but a device has only so many outboxes and errors.
+//! An outbox divides its writes into **epochs**, and never continues one after a restart. A
+//! directory restored from a backup therefore reuses sequence numbers only in a new epoch, where
+//! they are not duplicates. The cluster keeps the last sequence number of each epoch, and the error
+//! of each rejected write. Nothing expires with time, but a device has only so many outboxes and
+//! errors.
 
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorCode, Result};
@@ -36,7 +37,8 @@ impl OutboxPosition {
         if epochs.is_empty() && sender != 0 && count(rows, Table::Outboxes, sender)? >= MAX_OUTBOXES
         {
             let message = format!(
-                "a token may be used with {MAX_OUTBOXES} outboxes: issue a new one under another name"
+                "a token may be used with {MAX_OUTBOXES} outboxes: issue a new one under another \
+                 name"
             );
             return Ok(Some(Err(Error::new(ErrorCode::ForbiddenRights, message))));
         }

@@ -40,8 +40,8 @@ impl StoredToken {
     }
 }
 
-/// Returns `stored` if it has this hash and is valid at `now_us`. A hash does not reveal its key, so the
-/// comparison need not take constant time.
+/// Returns `stored` if it has this hash and is valid at `now_us`. A hash does not reveal its key,
+/// so the comparison need not take constant time.
 ///
 /// # Errors
 /// `FORBIDDEN_TOKEN`.
@@ -94,7 +94,8 @@ pub(crate) fn revoke(rows: &Rows, all: &mut StoredTokens, name: &str) -> Result<
     Ok(())
 }
 
-/// Removes the name of a `database` that is dropped at the log `index`. Another tenant may get that name.
+/// Removes the name of a `database` that is dropped at the log `index`. Another tenant may get that
+/// name.
 pub(crate) fn forget_database(rows: &Rows, all: &mut StoredTokens, database: &str, index: u64) {
     for (name, token) in all {
         if token.databases.extract_if(.., |name| name == database).count() > 0 {

@@ -1,5 +1,6 @@
 //! A VFS that keeps a CRC32C in the reserved bytes of each page of the main file
-//! (<https://www.sqlite.org/fileformat2.html#reserved_bytes_per_page>), and verifies it at each read.
+//! (<https://www.sqlite.org/fileformat2.html#reserved_bytes_per_page>), and verifies it at each
+//! read.
 //!
 //! It opens files with the system's VFS, and replaces only their methods for reading and writing.
 

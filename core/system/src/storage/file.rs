@@ -24,7 +24,8 @@ const NAME: &str = "quorumlite.system";
 /// SQLite's `MAX_PATHNAME`, less what it adds for the name of the journal.
 const MAX_PATH_BYTES: usize = 512 - 8;
 
-/// The first byte of the rows that name a range of garbage. The rest is its start, and the value its end.
+/// The first byte of the rows that name a range of garbage. The rest is its start, and the value
+/// its end.
 pub(super) const GARBAGE: u8 = b'~';
 /// One transaction deletes about this many bytes of garbage, since its journal needs as many.
 const SWEEP_BYTES: i64 = 2 << 20;
@@ -62,9 +63,9 @@ pub(crate) fn replace(path: &Path, new: &Path) -> Result<()> {
     renamed.map_err(|e| disk_error("replace", path, e))
 }
 
-/// Makes the present state of the closed file at `path` durable. A killed process may have committed
-/// by truncating the journal, or renamed an image, without the sync that follows. A power cut would
-/// then undo a state up to which the log has been purged.
+/// Makes the present state of the closed file at `path` durable. A killed process may have
+/// committed by truncating the journal, or renamed an image, without the sync that follows. A power
+/// cut would then undo a state up to which the log has been purged.
 pub(crate) fn sync_after_crash(path: &Path) -> Result<()> {
     let journal = journal_of(path);
     if journal.exists() {
@@ -101,7 +102,8 @@ impl File {
         }
         let tracked = TrackedPath::of(path).map_err(|e| disk_error("find", path, e))?;
         let conn = connect(path).map_err(from_sqlite)?;
-        // If SQLite had to create it on a full disk, its error would not tell that from a broken one.
+        // If SQLite had to create it on a full disk, its error would not tell that from a broken
+        // one.
         if !journal_of(path).exists() {
             _ = files::create(&journal_of(path));
         }
@@ -116,12 +118,14 @@ impl File {
         })
     }
 
-    /// SQLite does not reveal its descriptor, but that of another file will hardly report the same size.
+    /// SQLite does not reveal its descriptor, but that of another file will hardly report the same
+    /// size.
     fn check_descriptor(&self) -> io::Result<()> {
         let mut file = null_mut::<ffi::sqlite3_file>();
         let mut size = -1;
         let path = self.tracked.path();
-        // SAFETY: the connection is open, and so is the file to which this operation returns a pointer.
+        // SAFETY: the connection is open, and so is the file to which this operation returns a
+        // pointer.
         unsafe {
             let operation = ffi::SQLITE_FCNTL_FILE_POINTER;
             let argument = (&raw mut file).cast();
@@ -159,7 +163,8 @@ impl File {
         list().map_err(from_sqlite)
     }
 
-    /// Stores `changes` atomically and durably, and deletes some garbage. Returns whether more is left.
+    /// Stores `changes` atomically and durably, and deletes some garbage. Returns whether more is
+    /// left.
     pub(crate) fn write(&mut self, changes: &Changes) -> Result<bool> {
         self.check_path()?;
         let mut write = || {

@@ -103,8 +103,8 @@ impl Rows {
         self.unflushed.lock().set(key, None);
     }
 
-    /// Deletes the rows `start..end` at some later time. They must never be read or written again. A
-    /// later range with the same start must include this one.
+    /// Deletes the rows `start..end` at some later time. They must never be read or written again.
+    /// A later range with the same start must include this one.
     pub(crate) fn discard(&self, start: Vec<u8>, end: Vec<u8>) {
         let mut unflushed = self.unflushed.lock();
         let range = unflushed.recent.range(start.clone()..end.clone());

@@ -53,8 +53,8 @@ impl Database {
         Ok((database.clone(), Writer { database, applied, owner, feature_versions }))
     }
 
-    /// Creates the database of a new cluster in `dir`. `adopt` gets the log index at which that begins,
-    /// and returns its first database. `imported` becomes [`Database::imported_hash`].
+    /// Creates the database of a new cluster in `dir`. `adopt` gets the log index at which that
+    /// begins, and returns its first database. `imported` becomes [`Database::imported_hash`].
     pub fn create(
         dir: &Path,
         imported: Option<&str>,
@@ -90,8 +90,8 @@ impl Writer {
         self.owner = Some(owner);
     }
 
-    /// Releases another cluster's locks before a new cluster starts from this database. Also revokes
-    /// its tokens, as some may have been revoked after the backup.
+    /// Releases another cluster's locks before a new cluster starts from this database. Also
+    /// revokes its tokens, as some may have been revoked after the backup.
     pub fn clear_locks_and_tokens(&mut self) {
         let shared = &self.database.0;
         shared.leases.release_all(&shared.rows);
@@ -119,8 +119,8 @@ impl Writer {
     /// Applies the entry that follows the applied index. Returns a result if it is a command.
     ///
     /// # Errors
-    /// After `SQLITE_FULL`, nothing has changed. After `REPLICA_DAMAGED`, only [`Writer::install`] can
-    /// continue. After any other error, this node must stop.
+    /// After `SQLITE_FULL`, nothing has changed. After `REPLICA_DAMAGED`, only [`Writer::install`]
+    /// can continue. After any other error, this node must stop.
     pub fn apply(&mut self, entry: Entry) -> Result<Option<CommandResult>> {
         let database = self.database.clone();
         if database.0.rows.unflushed_bytes() > MAX_UNFLUSHED_BYTES {
@@ -134,12 +134,13 @@ impl Writer {
         Ok(result)
     }
 
-    /// Verifies the image at `path`, and moves it into the place of the file. A crash leaves either the
-    /// old or the new one. `prepare` gets the new catalog and index before the latter is published.
+    /// Verifies the image at `path`, and moves it into the place of the file. A crash leaves either
+    /// the old or the new one. `prepare` gets the new catalog and index before the latter is
+    /// published.
     ///
     /// # Errors
-    /// `MALFORMED_MESSAGE`, `CONFLICT`, `SQLITE_FULL`, or those of [`FeatureVersions::check`], which change
-    /// nothing. This node must stop if [`Database::failure`] is set.
+    /// `MALFORMED_MESSAGE`, `CONFLICT`, `SQLITE_FULL`, or those of [`FeatureVersions::check`],
+    /// which change nothing. This node must stop if [`Database::failure`] is set.
     pub fn install(&mut self, path: &Path, prepare: impl FnOnce(Catalog, u64)) -> Result<Applied> {
         let database = self.database.clone();
         let incoming = verify_image(path)?;

@@ -1,4 +1,5 @@
-//! Every case of `tests/conformance/cases`, standalone on a disk and in memory, and through each node of a cluster of three.
+//! Every case of `tests/conformance/cases`, standalone on a disk and in memory, and through each
+//! node of a cluster of three.
 
 mod case_format;
 mod subscriptions;

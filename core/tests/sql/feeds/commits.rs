@@ -1,4 +1,5 @@
-//! The boundaries, order and metadata of commits, including snapshots, loads and large transactions.
+//! The boundaries, order and metadata of commits, including snapshots, loads and large
+//! transactions.
 
 use std::time::UNIX_EPOCH;
 

@@ -30,7 +30,8 @@ const GRAMMAR: &[(&str, &[&str])] = &[
         &[
             "INSERT <or> INTO <table>(k, a, b) VALUES <row>",
             "INSERT <or> INTO <table>(k, a, b) VALUES <row>, <row>, <row>",
-            "INSERT INTO <table>(k, a, b) VALUES <row>, <row> ON CONFLICT DO UPDATE SET b = <value>",
+            "INSERT INTO <table>(k, a, b) VALUES <row>, <row> ON CONFLICT DO UPDATE SET b = \
+             <value>",
             "INSERT <or> INTO <table>(k, a, b) SELECT k, b, a FROM <table> LIMIT 4",
         ],
     ),

@@ -9,9 +9,10 @@ use quorumlite::{
 use crate::support::{Cluster, equal_content};
 
 /// Objects that an earlier file may have left: tables, views and planner statistics.
-const LEFT_OVER: &str = "SELECT type, name FROM sqlite_schema \
-    WHERE type IN ('table', 'view') AND (name NOT LIKE '~_quorumlite~_%' ESCAPE '~' \
-    AND name NOT LIKE 'sqlite~_%' ESCAPE '~' OR name LIKE 'sqlite~_stat%' ESCAPE '~') ORDER BY sql LIKE 'CREATE VIRTUAL%' DESC, rowid DESC";
+const LEFT_OVER: &str = "SELECT type, name FROM sqlite_schema WHERE type IN ('table', 'view') AND \
+                         (name NOT LIKE '~_quorumlite~_%' ESCAPE '~' AND name NOT LIKE \
+                         'sqlite~_%' ESCAPE '~' OR name LIKE 'sqlite~_stat%' ESCAPE '~') ORDER BY \
+                         sql LIKE 'CREATE VIRTUAL%' DESC, rowid DESC";
 
 pub enum Database {
     Standalone(Node),

@@ -121,7 +121,8 @@ async fn failed_calls_have_no_effect_and_virtual_tables_release_functions() {
     assert_eq!(text(&node, "SELECT group_concat(a) FROM docs").await, "2,4,10");
     assert_eq!(text(&node, "SELECT group_concat(id) FROM boxes").await, "2,4,10");
 
-    // The first run succeeds. The second, at the commit, fails midway, or rolls back the writer's transaction.
+    // The first run succeeds. The second, at the commit, fails midway, or rolls back the writer's
+    // transaction.
     for (how, n) in [("ABORT", 20), ("ROLLBACK", 30)] {
         let sql = format!("INSERT OR {how} INTO t VALUES (twice({n})), (twice({n} + 1))");
         run(&session, &["BEGIN CONCURRENT", &sql]).await;

@@ -1,4 +1,5 @@
-//! Interactive transactions read their own writes, validate their reads at commit, and block no other caller.
+//! Interactive transactions read their own writes, validate their reads at commit, and block no
+//! other caller.
 
 mod client;
 mod conflicts;
@@ -232,11 +233,12 @@ async fn an_immediate_transaction_holds_the_write_lock_until_it_ends() {
 async fn replicas_are_equal_after_transactions_with_randomness_time_triggers_and_full_text() {
     let mut cluster = Cluster::start().await;
     let schema = [
-        "CREATE TABLE t(id INTEGER PRIMARY KEY, at TEXT DEFAULT CURRENT_TIMESTAMP, r DEFAULT (random()), u)",
+        "CREATE TABLE t(id INTEGER PRIMARY KEY, at TEXT DEFAULT CURRENT_TIMESTAMP, r DEFAULT \
+         (random()), u)",
         "CREATE TABLE log(t, what)",
         "CREATE VIRTUAL TABLE words USING fts5(w)",
-        "CREATE TRIGGER logs AFTER INSERT ON t BEGIN INSERT INTO log VALUES (new.id, hex(randomblob(4))); \
-         INSERT INTO words VALUES ('w' || new.id % 5 || ' ' || new.u); END",
+        "CREATE TRIGGER logs AFTER INSERT ON t BEGIN INSERT INTO log VALUES (new.id, \
+         hex(randomblob(4))); INSERT INTO words VALUES ('w' || new.id % 5 || ' ' || new.u); END",
     ];
     cluster.nodes[0].execute_batch(schema).await.unwrap();
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;

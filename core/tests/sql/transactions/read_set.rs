@@ -1,5 +1,5 @@
-//! The leader cannot repeat a read that calls a user-defined function. The transaction takes the write
-//! lock at its commit, and repeats it itself.
+//! The leader cannot repeat a read that calls a user-defined function. The transaction takes the
+//! write lock at its commit, and repeats it itself.
 
 use quorumlite::Session;
 

@@ -38,7 +38,8 @@ async fn blocks_that_overlap_end_the_transaction() {
     node.close().await.unwrap();
 }
 
-/// An expired snapshot does not prevent a commit, which would otherwise include the rolled-back writes.
+/// An expired snapshot does not prevent a commit, which would otherwise include the rolled-back
+/// writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_rollback_prevents_the_commit() {
     let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;

@@ -424,7 +424,8 @@ async fn an_invalid_frame_closes_the_connection_but_not_the_client() {
         let mut reader = FrameReader::new(&mut tcp, 1 << 16);
         let frame = reader.next_frame(TEST_TIMEOUT).await.unwrap().unwrap();
         assert_eq!(frame.kind(), FrameKind::Request);
-        // A response to an unknown request is ignored; a request from the server is a protocol error.
+        // A response to an unknown request is ignored; a request from the server is a protocol
+        // error.
         let mut bytes = bytes::BytesMut::new();
         Frame::response(frame.id + 1000, Ok(Bytes::new())).encode_head(&mut bytes);
         bytes.extend_from_slice(&request(1, ECHO, numbered(1)));

@@ -234,7 +234,8 @@ fn check(path: &Path, overwrite: bool) -> Result<()> {
         let left = PathBuf::from(left);
         if fs::metadata(&left).is_ok_and(|found| found.len() > 0) {
             let reason = format!(
-                "SQLite would treat {} as part of it: close the database that owns this file, or remove it",
+                "SQLite would treat {} as part of it: close the database that owns this file, or \
+                 remove it",
                 left.display()
             );
             return Err(invalid_path(path, reason));

@@ -26,7 +26,8 @@ pub(super) const FOLDER: &str = "quorumlite.outbox";
 /// Holds the position before the first write of the newest epoch.
 const EPOCH_FILE: &str = "epoch";
 const TEMPORARY_FILE: &str = "new";
-/// The sequence numbers of one epoch. This bounds a group, and the rejections that the cluster keeps.
+/// The sequence numbers of one epoch. This bounds a group, and the rejections that the cluster
+/// keeps.
 const EPOCH_LEN: u64 = MAX_GROUP_WRITES as u64;
 /// The size of a group of several writes, chosen for slow networks.
 const GROUP_BYTES: usize = 128 << 10;
@@ -115,7 +116,8 @@ impl Store {
         ids.iter().map(|id| self.read(*id, rejected)).collect()
     }
 
-    /// At most `limit` of the oldest pending writes, all of one epoch and database. A damaged one is alone.
+    /// At most `limit` of the oldest pending writes, all of one epoch and database. A damaged one
+    /// is alone.
     pub(super) fn next_group(&self, limit: usize) -> Result<Vec<OutboxRecord>> {
         let epoch = |record: &OutboxRecord| record.position.map(|at| at.epoch_nonce);
         let mut group = Vec::new();
