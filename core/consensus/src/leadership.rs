@@ -118,14 +118,16 @@ impl Leadership {
             let address = self.addresses.get(&id).unwrap_or_else(|| listed.clone());
             (id, address)
         };
-        let is_alive = match id == self.raft.node_id {
-            true => self.has_majority(),
-            false if self.client.is_suspended() => false,
+        let is_alive = if id == self.raft.node_id {
+            self.has_majority()
+        } else if self.client.is_suspended() {
+            false
+        } else {
             // A leader that is cut off together with this node keeps sending heartbeats.
-            false => self.since_contact().is_some_and(|since_contact| {
+            self.since_contact().is_some_and(|since_contact| {
                 let since_quorum = since_contact.saturating_add(self.service.leader_quorum_age());
                 since_quorum < self.raft.timing.leader_timeout()
-            }),
+            })
         };
         is_alive.then(|| (id.as_str().to_owned(), address))
     }

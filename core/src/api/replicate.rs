@@ -53,7 +53,7 @@ pub fn replicate(database: impl AsRef<Path>) -> Result<Node> {
 ///
 /// ```no_run
 /// let peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"];
-/// quorumlite::replicate_with(["app.db"], |it| it.listen(peers[0]).peers(peers).secret("a long secret"))?;
+/// quorumlite::replicate_with(["app.db"], |config| config.listen(peers[0]).peers(peers).secret("a long secret"))?;
 /// # Ok::<_, quorumlite::Error>(())
 /// ```
 ///

@@ -94,7 +94,7 @@ impl Record {
                 &statement.sql,
                 &statement.params,
                 limits,
-                sink.as_mut().map(|it| it as _),
+                sink.as_mut().map(|sink| sink as _),
             )
         });
         let seen = match &outcome {

@@ -207,8 +207,9 @@ async fn a_leader_whose_wal_cannot_grow_hands_over_and_fails_no_write() {
     reader.execute("SELECT count(*) FROM t", ()).await.unwrap();
     let mut filler = fs::File::create(dir.path().join("0/filler")).unwrap();
     // The node resumes whenever it has freed some space, until the filler has taken that too.
-    let is_paused = |it: quorumlite::Status| {
-        it.state == "follower" && it.not_serving.is_some_and(|it| it.contains("disk is full"))
+    let is_paused = |status: quorumlite::Status| {
+        status.state == "follower"
+            && status.not_serving.is_some_and(|reason| reason.contains("disk is full"))
     };
     let mut updates = 0;
     while updates < 20 || !is_paused(nodes[0].status().unwrap()) {

@@ -95,7 +95,8 @@ unsafe fn uuid(api: &Api, context: *mut sqlite3_context, version: u8) {
             let tick = next_tick();
             bytes[..8].copy_from_slice(&((tick >> 12) << 16 | tick & 0xfff).to_be_bytes());
         }
-        (bytes[6], bytes[8]) = (bytes[6] & 0x0f | version << 4, bytes[8] & 0x3f | 0x80);
+        bytes[6] = bytes[6] & 0x0f | version << 4;
+        bytes[8] = bytes[8] & 0x3f | 0x80;
         let digits = format!("{:032x}", u128::from_be_bytes(bytes));
         [0..8, 8..12, 12..16, 16..20, 20..32].map(|group| &digits[group]).join("-")
     });

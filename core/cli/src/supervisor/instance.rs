@@ -64,7 +64,8 @@ pub async fn run(
     monitor: &mut Monitor,
     signals: &mut Signals,
 ) -> End {
-    let (fence, dir) = (monitor.intent.borrow().fence, held.replication.dir());
+    let fence = monitor.intent.borrow().fence;
+    let dir = held.replication.dir();
     // A `run` within the active instance belongs to that instance.
     let writes_as = Instance::of(dir).and_then(|instance| instance.fence).or(fence);
     let variables = held.replication.variables(writes_as);

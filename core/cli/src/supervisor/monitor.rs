@@ -88,7 +88,8 @@ impl Monitor {
         let mut current = intent.subscribe();
         task.spawn(async move {
             loop {
-                let (intent, last) = (current.borrow_and_update().clone(), sender.borrow().clone());
+                let intent = current.borrow_and_update().clone();
+                let last = sender.borrow().clone();
                 sender.send_replace(checker.check(&intent, last).await);
                 _ = timeout(TICK, current.changed()).await;
             }

@@ -108,11 +108,11 @@ fn a_single_file_is_the_main_database_and_check_reads_it() {
     succeed(home, "check data/a.db.quorumlite", "");
 
     let file = home.join("data/b.db");
-    let modified = file.metadata().and_then(|it| it.modified()).expect("a time");
+    let modified = file.metadata().and_then(|found| found.modified()).expect("a time");
     let mut bytes = fs::read(&file).expect("a file");
     *bytes.last_mut().expect("a page") ^= 1;
     fs::write(&file, bytes).expect("a file");
-    fs::File::open(&file).and_then(|it| it.set_modified(modified)).expect("a time");
+    fs::File::open(&file).and_then(|found| found.set_modified(modified)).expect("a time");
     let (status, out, _) = call(home, "check data/a.db.quorumlite", "");
     assert!(status == Some(4) && out.contains("b.db"), "{out}");
 }

@@ -128,7 +128,7 @@ pub(super) fn limit_result(result: CommandResult, bytes: &mut usize) -> CommandR
             None => error,
         })?;
     let size = |ExecuteResult { rows, .. }: &ExecuteResult| {
-        let values = rows.values().iter().flatten().map(|it| size_of::<Value>() + it.size());
+        let values = rows.values().iter().flatten().map(|value| size_of::<Value>() + value.size());
         let names = rows.columns().iter().map(|name| name.len() + 4);
         RESULT_OVERHEAD + rows.types().0.len() + values.chain(names).sum::<usize>()
     };

@@ -104,11 +104,12 @@ impl State {
     /// and for a rename, of whose two names it may know only one.
     fn add(&mut self, name: &str, index: u64, needs_view: bool) {
         let entries = self.databases.entry(name.to_owned()).or_default();
-        match needs_view {
-            true => *entries = Entries { floor: index, indexes: VecDeque::new() },
-            // An entry comes again after the disk was full.
-            false if entries.indexes.back() >= Some(&index) => {}
-            false => entries.indexes.push_back(index),
+        // An entry comes again after the disk was full.
+        let is_repeated = entries.indexes.back() >= Some(&index);
+        if needs_view {
+            *entries = Entries { floor: index, indexes: VecDeque::new() };
+        } else if !is_repeated {
+            entries.indexes.push_back(index);
         }
         let prefixes = (0..=name.len()).filter_map(|length| name.get(..length));
         for waiter in prefixes.filter_map(|prefix| self.waiters.get(prefix)) {

@@ -51,7 +51,8 @@ pub struct CommitWatch {
 impl PageApplier {
     /// Opens the store of the data directory `dir`.
     pub(crate) fn open(dir: &Path, writer: &Writer, log: &Log) -> Result<PageApplier> {
-        let (state, log) = (log.state(), log.clone());
+        let state = log.state();
+        let log = log.clone();
         let [purged, logged] = [state.purged, state.last].map(|at| at.map_or(0, |at| at.index));
         let read_entry = move |index| {
             let record = log.read(index..index + 1, 0).map_err(|e| read_error(&e))?.pop();

@@ -20,7 +20,7 @@ pub async fn codes(server: &Server, sql: &str) -> Vec<(String, String)> {
         ("/db/request", json!(["BEGIN", sql, "COMMIT"])),
         ("/api/watch", json!([sql])),
     ];
-    ways.extend([sql, &format!("BEGIN; {sql}; COMMIT;")].map(|it| ("/db/load", json!(it))));
+    ways.extend([sql, &format!("BEGIN; {sql}; COMMIT;")].map(|script| ("/db/load", json!(script))));
     let mut codes = Vec::new();
     for (path, body) in ways {
         let separator = if path.contains('?') { '&' } else { '?' };

@@ -38,7 +38,8 @@ fn the_checksum_depends_on_the_place_of_each_page() {
         page_size: 512,
         bytes: fills.iter().flat_map(|fill| [*fill; 512]).collect(),
     };
-    let checksums = [&[1, 2][..], &[2, 1], &[1, 2, 0], &[1, 0, 2]].map(|it| image(it).checksum());
+    let checksums =
+        [&[1, 2][..], &[2, 1], &[1, 2, 0], &[1, 0, 2]].map(|pages| image(pages).checksum());
     assert_eq!(std::collections::BTreeSet::from(checksums).len(), 4);
 }
 

@@ -38,7 +38,8 @@ fn child_writer() {
 }
 
 fn kill_repeatedly(kills: usize) {
-    let (history, dir) = (history(), tempfile::tempdir().unwrap());
+    let history = history();
+    let dir = tempfile::tempdir().unwrap();
     let paths = paths(dir.path());
     let is_done = AtomicBool::new(false);
     let seen = AtomicU64::new(0);

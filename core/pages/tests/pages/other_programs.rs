@@ -44,7 +44,7 @@ fn descriptors_are_reused_while_sqlite_has_the_file_open_and_closed_afterwards()
     let paths = paths(dir.path());
     let descriptors = || {
         let targets =
-            fs::read_dir("/proc/self/fd").unwrap().flatten().map(|it| it.path().read_link());
+            fs::read_dir("/proc/self/fd").unwrap().flatten().map(|entry| entry.path().read_link());
         targets.flatten().filter(|target| target.starts_with(dir.path())).count()
     };
     let mut writer = history.create(&paths, 2);

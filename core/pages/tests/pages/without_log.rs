@@ -42,7 +42,11 @@ fn another_thread_can_use_the_file_while_entries_are_applied() {
     let (device, _dir) = copy_of(&member);
     let entries: Vec<_> = (0..300).map(|_| commit(&member)).collect();
     std::thread::scope(|scope| {
-        let applying = scope.spawn(|| entries.chunks(3).for_each(|it| device.apply(it, it[2].0)));
+        let applying = scope.spawn(|| {
+            for batch in entries.chunks(3) {
+                device.apply(batch, batch[2].0);
+            }
+        });
         while !applying.is_finished() {
             device.inspect(MAIN).unwrap();
         }
@@ -62,7 +66,10 @@ fn a_commit_that_came_during_a_transfer_is_fetched_without_the_other_pages() {
     assert!(interrupted.is_err() && !device.problems().is_empty());
     let mut fetched = Vec::new();
     let call = |request| {
-        member.transfers().serve(&request, None).inspect(|it| fetched.extend(it.numbers.clone()))
+        member
+            .transfers()
+            .serve(&request, None)
+            .inspect(|response| fetched.extend(response.numbers.clone()))
     };
     device.transfers().fetch(MAIN, 0, call).unwrap();
     assert_eq!((fetched.len(), device.kept().list().len()), (1, 0));

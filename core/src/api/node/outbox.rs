@@ -79,8 +79,9 @@ impl Outbox {
         statements: I,
     ) -> impl Future<Output = Result<u64>> + Send + use<I> {
         let sql = self.node.backend.sql();
-        let encode = |it: Statement| {
-            statement_to_proto(&Statement { settings: it.settings.or(sql.settings), ..it })
+        let encode = |statement: Statement| {
+            let settings = statement.settings.or(sql.settings);
+            statement_to_proto(&Statement { settings, ..statement })
         };
         let statements = statements.into_iter().map(|statement| encode(statement.into())).collect();
         self.add_record(OutboxRecord {

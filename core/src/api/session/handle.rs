@@ -215,7 +215,8 @@ impl Session {
             return None;
         }
         let settings = self.connection.try_call(|state| {
-            let settings = state.opened().map_or(self.options.settings, |it| it.settings());
+            let settings =
+                state.opened().map_or(self.options.settings, |connection| connection.settings());
             state.failed_commit.is_none().then_some(settings)
         })?;
         Some(statement.clone().with_settings(settings))

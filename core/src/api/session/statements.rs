@@ -164,7 +164,7 @@ fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limi
         let find = |names: &[String], name: &String| {
             names
                 .iter()
-                .rposition(|it| it == name)
+                .rposition(|savepoint| savepoint == name)
                 .ok_or_else(|| sqlite_error(format!("no such savepoint: {name}")))
         };
         match (control, state.transaction()) {

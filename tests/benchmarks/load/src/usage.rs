@@ -189,7 +189,8 @@ mod tests {
             }
             boxes += 10_000.0;
         }
-        let (outside, inside) = (outside.read().0, inside.read().0);
+        let outside = outside.read().0;
+        let inside = inside.read().0;
         assert!((boxes..boxes * 1.05).contains(&inside["allocations"]), "{boxes}: {inside:?}");
         assert!(inside["wakeups"] >= 90.0 && outside["wakeups"] >= 90.0, "{inside:?} {outside:?}");
         assert!((inside["cpu_us"] - outside["cpu_us"]).abs() < 40_000.0, "{inside:?} {outside:?}");
