@@ -96,8 +96,7 @@ bugs! {
     PassLeaseWithoutCommits,
     /// A node assumes that the commits which came with the write lock survive a change of leader.
     TrustInheritedCommits,
-    /// A new leader accepts the commits of a node's turn, although it lacks those that the node has
-    /// inherited.
+    /// A new leader accepts a node's commits, although it lacks those that the node has inherited.
 AcceptLostBase,
     /// A node keeps the write lock while it catches up, however long that takes.
     CatchUpWithLock,

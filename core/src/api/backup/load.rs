@@ -89,10 +89,9 @@ fn replace(
         return Ok((index, bytes));
     };
     // Open connections can follow neither another encoding nor another page size.
-    let [own, other] =
-        [&mut database, &mut copy].map(|connection| connection.pragma("encoding", &limits));
-    if let (own, true) = (own.clone()?, own? != other?) {
-        let own = own.as_str().unwrap_or_default();
+    let encoding = database.pragma("encoding", &limits)?;
+    if encoding != copy.pragma("encoding", &limits)? {
+        let own = encoding.as_str().unwrap_or_default();
         let advice = "rewrite it with sqlite3 old.db .dump | sqlite3 new.db";
         return Err(unusable(file, &format!("its text encoding is not {own}: {advice}")));
     }
