@@ -82,7 +82,7 @@ def test_async_api(tmp_path: Path) -> None:
                 await tx.execute("DELETE FROM t")
 
             await node.run_in_transaction(work, key="k")
-            with pytest.raises(quorumlite.ConfigError):
+            with pytest.raises(quorumlite.AlreadyCommittedError):
                 await node.run_in_transaction(work, key="k")
 
     asyncio.run(main())
