@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
+import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -123,3 +125,59 @@ def test_killing_the_owner_fails_no_commit_of_another_process(
             rows = node.query("SELECT number FROM t WHERE name = ? ORDER BY 1", [writer.name])
             assert [row[0] for row in rows] == list(range(len(rows)))
             assert len(rows) - writer.commits() in ((0, 1) if writer in killed else (0,))
+
+
+# Waits within a transaction until it reads a line.
+INTERRUPTED_WRITER = """
+import quorumlite
+from quorumlite import dbapi2
+db = dbapi2.connect(quorumlite.open("node", timeout=60), timeout=60)
+db.execute("INSERT INTO t VALUES ('interrupted')")
+print(flush=True)
+input()
+db.commit()
+"""
+
+OWNER = """
+import quorumlite
+node = quorumlite.open("node")
+node.execute("CREATE TABLE t(name)")
+print(flush=True)
+input()
+"""
+
+
+# Outside the quick suite, because the writer must commit within the grace period of one second.
+@pytest.mark.slow
+def test_an_owner_that_closes_at_once_still_waits_for_interrupted_commits(
+    tmp_path: Path, cleanup: contextlib.ExitStack
+) -> None:
+    def start(script: str) -> subprocess.Popen[bytes]:
+        command = [sys.executable, "-c", script]
+        pipe = subprocess.PIPE
+        process = subprocess.Popen(command, cwd=tmp_path, stdin=pipe, stdout=pipe)
+        cleanup.enter_context(process)
+        cleanup.callback(process.kill)
+        assert process.stdout
+        assert process.stdout.readline()
+        return process
+
+    owner = start(OWNER)
+    writer = start(INTERRUPTED_WRITER)
+    # Otherwise the writer would become the next owner.
+    writer.send_signal(signal.SIGSTOP)
+    owner.kill()
+    owner.wait()
+
+    def commit() -> None:
+        writer.send_signal(signal.SIGCONT)
+        writer.communicate(b"\n", HANG)
+
+    late_commit = threading.Timer(0.5, commit)
+    with quorumlite.open(tmp_path / "node"):
+        late_commit.start()
+    with quorumlite.open(tmp_path / "node") as node:
+        node.execute("INSERT INTO t VALUES ('later')")
+        late_commit.join()
+        assert writer.returncode == 0
+        assert [row[0] for row in node.query("SELECT name FROM t")] == ["interrupted", "later"]

@@ -102,6 +102,8 @@ impl Sessions {
 
     /// Ends the sessions, after their commits have been answered.
     pub(crate) async fn stop(&self) {
+        // A next owner would not expect the commits that an earlier crash has interrupted.
+        self.takeover.grace_period.wait(env::now() + CLOSING_TIME).await;
         let limit = env::now() + CLOSING_TIME;
         while self.locks.close() && self.replica.stopped().is_none() && env::now() < limit {
             env::sleep(Duration::from_millis(5)).await;
