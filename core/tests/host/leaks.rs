@@ -90,7 +90,7 @@ async fn memory_and_descriptors_do_not_leak() {
         let node = Node::open(config(i)).await.expect("a node opens");
         node.close().await.expect("it closes");
     }
-    check.end(128 << 10);
+    check.end(32 << 10);
 
     // A small log bounds the log cache, so that other growth is visible.
     let config = config(opens).max_log_bytes(2 * 1024 * 1024);

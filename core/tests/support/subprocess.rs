@@ -21,6 +21,8 @@ pub fn ran_in_subprocess(name: &str) -> bool {
     let output = Command::new(std::env::current_exe().expect("this executable"))
         .args(["--exact", name, "--include-ignored", "--nocapture", "--test-threads=1"])
         .env(CHILD, "1")
+        // glibc counts the freed blocks in a thread's cache as used, which would look like a leak.
+        .env("GLIBC_TUNABLES", "glibc.malloc.tcache_count=0")
         .stdin(Stdio::null())
         .output()
         .expect("a process");
