@@ -187,6 +187,8 @@ fn framed(message: &[u8]) -> Vec<u8> {
     [&(message.len() as u32).to_be_bytes()[..], message].concat()
 }
 
+/// See `VERSION` in the transport's `wire.rs`.
+const PROTOCOL_VERSION: u8 = 3;
 /// The feature version of the target nodes.
 static BUILD: OnceLock<u32> = OnceLock::new();
 
@@ -194,7 +196,7 @@ static BUILD: OnceLock<u32> = OnceLock::new();
 fn hello(cluster_id: &[u8], lane: u8) -> Vec<u8> {
     let mut message = vec![0x0d];
     message.extend(0x514c_5450_u32.to_le_bytes());
-    message.extend([0x10, 2, 0x18, 2]);
+    message.extend([0x10, PROTOCOL_VERSION, 0x18, PROTOCOL_VERSION]);
     if !cluster_id.is_empty() {
         message.extend([0x22, cluster_id.len() as u8]);
         message.extend(cluster_id);
