@@ -38,13 +38,18 @@ impl Request<'_> {
         matches!(self.statements, [only] if Verb::of(&only.sql) == Verb::Change)
     }
 
+    /// The SQL without consecutive repetitions. A batch often runs one statement for many rows.
+    fn texts(&self) -> impl Iterator<Item = &str> {
+        let runs = self.statements.chunk_by(|earlier, later| earlier.sql == later.sql);
+        runs.map(|run| run[0].sql.as_str())
+    }
+
     fn reads_counters(&self) -> bool {
-        self.statements.iter().any(|statement| reads_counters(&statement.sql))
+        self.texts().any(reads_counters)
     }
 
     fn defers_foreign_keys(&self) -> bool {
-        let mut pragmas =
-            self.statements.iter().filter_map(|statement| Pragma::compiled_by(&statement.sql));
+        let mut pragmas = self.texts().filter_map(Pragma::compiled_by);
         pragmas.any(|pragma| pragma.name == "defer_foreign_keys")
     }
 }
