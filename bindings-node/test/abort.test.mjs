@@ -1,26 +1,35 @@
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
-import { availableParallelism } from "node:os";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { AbortError, check, open } from "quorumlite";
-import { cluster, directory, freeAddresses, program, standalone } from "./support.mjs";
+import { native } from "../dist/native.js";
+import {
+  GUARDED,
+  HOUR,
+  TOO_MANY_STREAMS,
+  cluster,
+  directory,
+  freeAddresses,
+  program,
+  standalone,
+  until,
+} from "./support.mjs";
 
 const ENDLESS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c";
 
-test("an aborted call rejects immediately and the node stays usable", async (t) => {
+test("an aborted call rejects and the node stays usable", GUARDED, async (t) => {
   const node = await standalone(t);
   const controller = new AbortController();
-  const call = node.query(ENDLESS, [], { signal: controller.signal, timeoutMs: 20_000 });
-  const began = Date.now();
+  const call = node.query(ENDLESS, [], { signal: controller.signal, timeoutMs: HOUR });
   controller.abort("enough");
   await assert.rejects(call, (e) => {
     assert.ok(e instanceof AbortError);
     assert.deepEqual([e.name, e.code, e.cause], ["AbortError", "ABORT_ERR", "enough"]);
     return true;
   });
-  assert.ok(Date.now() - began < 10_000, "it took its time");
   assert.deepEqual(await node.query("SELECT 1 AS a"), [{ a: 1 }]);
 });
 
@@ -114,7 +123,7 @@ test("AbortSignal.timeout, and listeners are not left behind", async (t) => {
   assert.deepEqual(warnings, []);
 });
 
-test("an aborted open releases the directory and port", async (t) => {
+test("an aborted open releases the directory and port", GUARDED, async (t) => {
   const dir = join(directory(t), "n");
   const [listen, nobody] = await freeAddresses(2);
   const controller = new AbortController();
@@ -122,10 +131,11 @@ test("an aborted open releases the directory and port", async (t) => {
     listen,
     join: [nobody],
     secret: "s",
-    timeoutMs: 60_000,
+    timeoutMs: HOUR,
     signal: controller.signal,
   });
-  setTimeout(() => controller.abort(), 100);
+  await until("the open begins", () => existsSync(join(dir, "quorumlite.lock")));
+  controller.abort();
   await assert.rejects(opening, { name: "AbortError" });
   // Reopening waits until the first attempt is cancelled.
   const node = await open(dir, { listen, secret: "s", timeoutMs: 30_000 });
@@ -148,10 +158,9 @@ test("waiting for a leader can be aborted", async (t) => {
 });
 
 test("an aborted call does not keep the process alive", async (t) => {
-  const began = Date.now();
   const { status, stdout, stderr } = await program(
     `import { open } from "quorumlite";
-     const node = await open(process.argv[1], { timeoutMs: 300_000 });
+     const node = await open(process.argv[1], { timeoutMs: ${HOUR} });
      const controller = new AbortController();
      const call = node.query(${JSON.stringify(ENDLESS)}, [], { signal: controller.signal });
      setTimeout(() => controller.abort(), 20);
@@ -159,43 +168,43 @@ test("an aborted call does not keep the process alive", async (t) => {
     [join(directory(t), "n")],
   );
   assert.deepEqual([status, stdout, stderr], [0, "AbortError\n", ""]);
-  assert.ok(Date.now() - began < 30_000, "it waited for the call");
 });
 
-/** Block the event loop, so that it does not see the completion. */
-function block(milliseconds) {
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds);
+/**
+ * Returns a signal that aborts when the next call of a native method has succeeded, before its
+ * caller learns that. The mock keeps the result reachable, so garbage collection cannot close it.
+ */
+function abortOnSuccess(t, object, method) {
+  const controller = new AbortController();
+  const original = object[method];
+  async function callThenAbort(...args) {
+    const outcome = await original.apply(this, args);
+    if (!outcome.failure) controller.abort();
+    return outcome;
+  }
+  t.mock.method(object, method, callThenAbort, { times: 1 });
+  return controller.signal;
 }
 
-test("resources opened during an abort are closed", async (t) => {
+test("a node that opens as its call is aborted is closed", async (t) => {
   const dir = join(directory(t), "n");
-  const aborted = { name: "AbortError" };
-  const opener = new AbortController();
-  const opening = open(dir, { signal: opener.signal });
-  block(1500);
-  opener.abort();
-  await assert.rejects(opening, aborted);
-  // This needs a closed directory. Too few objects are allocated meanwhile to trigger a collection.
-  for (let i = 0; ; i++) {
+  const signal = abortOnSuccess(t, native, "open");
+  await assert.rejects(open(dir, { signal }), { name: "AbortError" });
+  await until("the directory is free", async () => {
     try {
-      assert.ok((await check(dir)).ok);
-      break;
+      return (await check(dir)).ok;
     } catch (e) {
-      if (e.code !== "CONFIG_IN_USE" || i === 10) throw e;
-      block(500);
+      if (e.code !== "CONFIG_IN_USE") throw e;
+      return false;
     }
-  }
+  });
+});
 
-  // Each open stream holds a read permit, and there are fewer permits than this.
-  const node = await open(dir);
-  t.after(() => node.close());
+test("a stream that opens as its call is aborted is closed", async (t) => {
+  const node = await standalone(t);
   const many = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c";
-  for (let i = 0; i < 4 * availableParallelism() + 20; i++) {
-    const reader = new AbortController();
-    const stream = node.queryStream(many, [], { signal: reader.signal, timeoutMs: 30_000 });
-    block(30);
-    reader.abort();
-    await assert.rejects(stream, aborted);
+  for (let i = 0; i < TOO_MANY_STREAMS; i++) {
+    const signal = abortOnSuccess(t, native.NativeNode.prototype, "queryStream");
+    await assert.rejects(node.queryStream(many, [], { signal }), { name: "AbortError" });
   }
-  (await node.queryStream(many, [], { timeoutMs: 30_000 })).close();
 });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { QueuedWrite, open } from "quorumlite";
-import { directory, standalone } from "./support.mjs";
+import { HANG, directory, standalone } from "./support.mjs";
 
 const INSERT = "INSERT INTO t(v) VALUES (?)";
 
@@ -42,7 +42,7 @@ test("queued writes keep their order, and have results of their own", async (t) 
   // Enqueue without awaiting in between.
   const calls = Array.from({ length: 1000 }, (_, i) => node.enqueue(INSERT, [i]));
   const wrong = await node.enqueue("INSERT INTO nowhere VALUES (1)");
-  const last = await node.enqueue(INSERT, ["last"], { key: "k", timeoutMs: 5000 });
+  const last = await node.enqueue(INSERT, ["last"], { key: "k", timeoutMs: HANG });
   await node.flush({ timeoutMs: 30_000 });
   const writes = await Promise.all(calls);
   const results = await Promise.all(writes.map((write) => write.wait()));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { open } from "quorumlite";
-import { directory, freeAddresses, program } from "./support.mjs";
+import { HOUR, directory, freeAddresses, program } from "./support.mjs";
 
 const OPEN = `
   import { open } from "quorumlite";
@@ -14,10 +14,8 @@ const OPEN = `
 
 async function ends(t, rest, expected, listen) {
   const dir = join(directory(t), "n");
-  const began = Date.now();
   const result = await program(OPEN + rest, listen ? [dir, listen] : [dir]);
   assert.deepEqual([result.status, result.signal], [expected, null], result.stderr);
-  assert.ok(Date.now() - began < 30_000, "the process lived on");
   const node = await open(dir, listen ? { listen, secret: "s" } : {});
   const [{ n }] = await node.query("SELECT count(*) AS n FROM t");
   await node.close();
@@ -56,10 +54,13 @@ test("an uncaught exception", async (t) => {
 test("exit while a node opens", async (t) => {
   const [listen, nobody] = await freeAddresses(2);
   const { status, signal, stderr } = await program(
-    `import { open } from "quorumlite";
+    `import { existsSync } from "node:fs";
+     import { setTimeout as sleep } from "node:timers/promises";
+     import { open } from "quorumlite";
      const [dir, listen, nobody] = process.argv.slice(1);
-     open(dir, { listen, join: [nobody], secret: "s", timeoutMs: 60_000 });
-     setTimeout(() => process.exit(0), 100);`,
+     open(dir, { listen, join: [nobody], secret: "s", timeoutMs: ${HOUR} });
+     while (!existsSync(dir + "/quorumlite.lock")) await sleep(5);
+     process.exit(0);`,
     [join(directory(t), "n"), listen, nobody],
   );
   assert.deepEqual([status, signal, stderr], [0, null, ""]);

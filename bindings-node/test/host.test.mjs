@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { constants } from "node:os";
 import { open } from "quorumlite";
-import { PACKAGE, directory } from "./support.mjs";
+import { PACKAGE, directory, needs } from "./support.mjs";
 
 const linux = process.platform === "linux";
 
@@ -51,7 +51,7 @@ const mayBeOther = linux && spawnSync("setpriv", [...OTHER, ...READING, "true"])
 
 test(
   "thread creation failure",
-  { skip: !mayBeOther && "needs the rights of root on Linux, and setpriv" },
+  { skip: linux ? !mayBeOther && needs("root and setpriv") : "needs Linux" },
   async (t) => {
     const source = `
       import { once } from "node:events";

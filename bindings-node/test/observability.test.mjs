@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { EventStream, open, startLogging } from "quorumlite";
-import { directory, freeAddresses, program, standalone } from "./support.mjs";
+import { directory, freeAddresses, program, standalone, until } from "./support.mjs";
 
 test("events are an async iterable that ends with its node", async (t) => {
   const node = await standalone(t);
@@ -54,8 +54,8 @@ test("log records reach the callback", async (t) => {
   const unauthenticated = { listen: two, join: [one], secret: "wrong", timeoutMs: 30_000 };
   await assert.rejects(open(join(dir, "2"), unauthenticated));
   const refused = () => records.find((r) => r.message.startsWith("refused a peer"));
-  for (let i = 0; i < 600 && !refused(); i++) await new Promise((r) => setTimeout(r, 50));
-  assert.equal(refused()?.nodeId, "one");
-  assert.equal(refused()?.level, "warning");
+  await until("the refusal is logged", refused);
+  assert.equal(refused().nodeId, "one");
+  assert.equal(refused().level, "warning");
   startLogging("off");
 });

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as esm from "quorumlite";
 import { Node, QuorumliteError, open } from "quorumlite";
-import { cluster, directory, freeAddresses, standalone } from "./support.mjs";
+import { HANG, cluster, directory, freeAddresses, standalone } from "./support.mjs";
 
 test("require and import give the same classes", () => {
   const cjs = createRequire(import.meta.url)("quorumlite");
@@ -82,7 +82,7 @@ test("a node that was garbage collected releases its directory", async (t) => {
     await lost.execute("CREATE TABLE t(a)");
   })();
   // Another id is refused as long as the first node is open.
-  const deadline = Date.now() + 30_000;
+  const deadline = Date.now() + HANG;
   for (;;) {
     gc();
     await new Promise((resolve) => setImmediate(resolve));
@@ -174,10 +174,10 @@ test("three nodes: writes on each, reads on each, leadership, members", async (t
     members.map((m) => [m.nodeId, m.role, m.reachable]),
     [1, 2, 3].map((i) => [`n${i}`, "voter", true]),
   );
-  assert.equal(await n3.waitForLeader({ timeoutMs: 5000 }), n1.status().leaderId);
+  assert.equal(await n3.waitForLeader({ timeoutMs: HANG }), n1.status().leaderId);
   const next = n1.status().leaderId === "n2" ? "n3" : "n2";
   await n1.transferLeadership(next, { timeoutMs: 20_000 });
-  assert.equal(await nodes.get(next).waitForLeader({ timeoutMs: 5000 }), next);
+  assert.equal(await nodes.get(next).waitForLeader({ timeoutMs: HANG }), next);
   const hashes = new Set();
   for (const node of nodes.values()) {
     await node.query("SELECT 1", [], { consistency: "linearizable" });

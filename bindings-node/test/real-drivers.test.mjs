@@ -9,8 +9,18 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { Worker } from "node:worker_threads";
 import { open } from "quorumlite";
-import { PACKAGE, REAL_DRIVERS, cluster, directory, freeAddresses } from "./support.mjs";
-import { program, standalone } from "./support.mjs";
+import {
+  HANG,
+  HOUR,
+  PACKAGE,
+  REAL_DRIVERS,
+  SLOW,
+  cluster,
+  directory,
+  freeAddresses,
+  program,
+  standalone,
+} from "./support.mjs";
 
 const require = createRequire(import.meta.url);
 const path = (name) => JSON.stringify(require.resolve(name));
@@ -31,6 +41,9 @@ const DRIVERS = {
 const evaluate = (expression) => new Function("require", `return ${expression}`)(require);
 const column = (db, sql) => Array.from(db.prepare(sql).all(), (row) => Object.values(row)[0]);
 const script = (source, ...args) => program(source, args, { type: "commonjs" });
+
+/** The last statements of programs that leave a node lingering, open, or in a transaction. */
+const ENDS = ["db.close()", "", "db.exec('BEGIN; INSERT INTO t VALUES (1)')"];
 
 /** Whether another process can own the directory. */
 async function isFree(dir) {
@@ -113,15 +126,15 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
     });
 
     test("it waits only for its timeout if the event loop's own transaction has the lock", async (t) => {
-      for (const node of (await cluster(t)).values()) {
-        const [db, session] = [connect(node, { timeout: 100 }), node.session()];
-        db.exec("CREATE TABLE IF NOT EXISTS t(a)");
+      for (const node of (await cluster(t, { timeoutMs: HOUR })).values()) {
+        await node.execute("CREATE TABLE IF NOT EXISTS t(a)");
+        const db = connect(node, { timeout: 100 });
+        // If the driver waited for the node's timeout, this would lose the lock to its insert.
+        const session = node.session({ idleTimeoutMs: HANG });
         await session.execute("BEGIN IMMEDIATE");
-        const begin = Date.now();
         assert.throws(() => db.exec("INSERT INTO t VALUES (1)"), /database is locked/);
-        assert.ok(Date.now() - begin < 10_000, "it has waited for the node's timeout");
         await session.execute("COMMIT");
-        db.exec("INSERT INTO t VALUES (1)");
+        db.exec(`PRAGMA busy_timeout = ${HANG}; INSERT INTO t VALUES (1)`);
         db.close();
       }
     });
@@ -152,18 +165,26 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
       }
     });
 
-    test("neither an open nor a lingering node delays the exit", async (t) => {
-      for (const end of ["db.close()", "", "db.exec('BEGIN; INSERT INTO t VALUES (1)')"]) {
-        const source = `
-          const db = new (${ours})(process.argv[1]);
-          db.exec("PRAGMA journal_mode = WAL; CREATE TABLE t(a)");
-          ${end};
-          console.log(Date.now());`;
-        const { status, stdout, stderr } = await script(source, directory(t));
-        assert.equal(status, 0, stderr);
-        assert.doesNotMatch(stderr, /quorumlite/);
-        assert.ok(Date.now() - Number(stdout) < 1900, end);
-      }
+    /** Runs a program that ends with `end`, and returns how many milliseconds its exit took. */
+    async function exitAfter(t, end) {
+      const source = `
+        const db = new (${ours})(process.argv[1]);
+        db.exec("PRAGMA journal_mode = WAL; CREATE TABLE t(a)");
+        ${end};
+        console.log(Date.now());`;
+      const { status, stdout, stderr } = await script(source, directory(t));
+      assert.equal(status, 0, stderr);
+      assert.doesNotMatch(stderr, /quorumlite/);
+      return Date.now() - Number(stdout);
+    }
+
+    test("a process with an open or a lingering node exits quietly", async (t) => {
+      for (const end of ENDS) await exitAfter(t, end);
+    });
+
+    // Outside the quick suite, because it measures time: a node lingers for two seconds.
+    test("neither an open nor a lingering node delays the exit", SLOW, async (t) => {
+      for (const end of ENDS) assert.ok((await exitAfter(t, end)) < 1900, end);
     });
 
     test("a worker that ends releases its write lock, but not the shared node", async (t) => {

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { AbortError, Session } from "quorumlite";
-import { directory, standalone } from "./support.mjs";
+import { HANG, directory, standalone } from "./support.mjs";
 
 const ENDLESS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c";
@@ -88,7 +88,7 @@ test("an aborted statement rolls back its transaction", async (t) => {
 
 test("a session sees what another one has written, and its options are checked", async (t) => {
   const node = await withTable(t, { bigint: true });
-  const session = node.session({ timeoutMs: 9000, idleTimeoutMs: 9000, totalTimeoutMs: 9000 });
+  const session = node.session({ timeoutMs: HANG, idleTimeoutMs: HANG, totalTimeoutMs: HANG });
   await session.execute("INSERT INTO t(v) VALUES (1)");
   assert.equal(session.lastInsertRowid, 1n);
   const other = node.session({ consistency: "none", after: session.index });

@@ -3,7 +3,16 @@ import { getEventListeners } from "node:events";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 import { RowStream } from "quorumlite";
-import { SLOW, cluster, program, standalone } from "./support.mjs";
+import {
+  GUARDED,
+  HOUR,
+  SLOW,
+  TOO_MANY_STREAMS,
+  cluster,
+  program,
+  standalone,
+  until,
+} from "./support.mjs";
 
 const NUMBERS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT x, 'a' AS t FROM c";
@@ -12,15 +21,6 @@ const ENDLESS =
 // Returns one row, then runs forever. The row fills a batch by size, because other batch boundaries
 // depend on timing.
 const STUCK = `SELECT 1 AS x, zeroblob(1 << 20) UNION ALL SELECT x, NULL FROM (${ENDLESS})`;
-// As long as closing waits for a read that does not end.
-const CLOSING = 5000;
-
-async function within(ms, what, promise) {
-  const began = Date.now();
-  const result = await promise;
-  assert.ok(Date.now() - began < ms, `${what} took ${Date.now() - began} ms`);
-  return result;
-}
 
 test("a stream gives any number of rows, in bounded memory", SLOW, async (t) => {
   const node = await standalone(t);
@@ -66,35 +66,42 @@ test("a stream reads one snapshot and blocks no write", async (t) => {
 
 test("leaving a loop closes its stream", async (t) => {
   const node = await standalone(t);
-  // Each open stream holds a read permit, and there are fewer permits than this.
-  for (let i = 0; i < 100; i++) {
-    for await (const { x } of await node.queryStream(NUMBERS, [1e7], { timeoutMs: 30_000 })) {
-      assert.equal(x, 1);
-      break;
-    }
-    await assert.rejects(async () => {
-      for await (const _ of await node.queryStream(NUMBERS, [1e7], { timeoutMs: 30_000 })) {
-        throw new Error("out of the loop");
+  const waysToLeave = [
+    async (stream) => {
+      for await (const { x } of stream) {
+        assert.equal(x, 1);
+        break;
       }
-    }, /out of the loop/);
-    {
-      // Equivalent to `await using`.
-      const stream = await node.queryStream(NUMBERS, [1e7], { timeoutMs: 30_000 });
+    },
+    async (stream) => {
+      await assert.rejects(async () => {
+        for await (const _ of stream) throw new Error("out of the loop");
+      }, /out of the loop/);
+    },
+    // Equivalent to `await using`.
+    async (stream) => {
       await stream.next();
       await stream[Symbol.asyncDispose]();
-    }
+    },
+  ];
+  // Otherwise garbage collection could release their permits.
+  const reachable = [];
+  for (let i = 0; i < TOO_MANY_STREAMS; i++) {
+    const stream = await node.queryStream(NUMBERS, [1e7]);
+    reachable.push(stream);
+    await waysToLeave[i % waysToLeave.length](stream);
   }
-  await within(CLOSING, "closing", node.close());
+  for (const stream of reachable) assert.ok((await stream.next()).done);
 });
 
-test("a closed stream is done", async (t) => {
+test("a closed stream is done", GUARDED, async (t) => {
   const node = await standalone(t);
-  const stream = await node.queryStream(STUCK, [], { timeoutMs: 60_000 });
+  const stream = await node.queryStream(STUCK, [], { timeoutMs: HOUR });
   assert.equal((await stream.next()).value.x, 1);
   const waiting = stream.next();
   stream.close();
   stream.close();
-  assert.deepEqual(await within(30_000, "closing", waiting), { done: true, value: undefined });
+  assert.deepEqual(await waiting, { done: true, value: undefined });
   assert.deepEqual(await stream.next(), { done: true, value: undefined });
   await assert.rejects(stream.throw(new Error("mine")), /mine/);
   assert.throws(() => new RowStream(), TypeError);
@@ -116,56 +123,63 @@ test("a stream feeds a pipe", async (t) => {
   let n = 0;
   for await (const row of readable) n += row.x > 0 ? 1 : 0;
   assert.equal(n, 20_000);
-  const left = Readable.from(await node.queryStream(NUMBERS, [1e7]));
+  const stream = await node.queryStream(NUMBERS, [1e7]);
+  const left = Readable.from(stream);
   await new Promise((resolve) => left.once("data", resolve));
-  left.destroy();
-  await within(CLOSING, "closing", node.close());
+  await new Promise((resolve) => left.once("close", resolve).destroy());
+  assert.ok((await stream.next()).done);
 });
 
-test("an aborted read ends, and releases its permit", async (t) => {
+test("an aborted read ends, and releases its permit", GUARDED, async (t) => {
   const node = await standalone(t);
   const controller = new AbortController();
   const { signal } = controller;
   const reads = [];
   for (const consistency of ["none", "session", "weak", "acknowledged", "linearizable", "strong"]) {
     for (let i = 0; i < 20; i++) {
-      reads.push(node.query(ENDLESS, [], { consistency, signal, timeoutMs: 3_600_000 }));
-      reads.push(node.queryStream(ENDLESS, [], { consistency, signal, timeoutMs: 3_600_000 }));
+      reads.push(node.query(ENDLESS, [], { consistency, signal, timeoutMs: HOUR }));
+      reads.push(node.queryStream(ENDLESS, [], { consistency, signal, timeoutMs: HOUR }));
     }
   }
   const ends = Promise.allSettled(reads);
-  await new Promise((resolve) => setTimeout(resolve, 300));
+  await until("the reads hold all permits", () =>
+    node.query(ENDLESS, [], { timeoutMs: 10 }).catch((e) => e.code === "BUSY_LIMIT"),
+  );
   controller.abort("enough");
-  for (const { reason } of await within(30_000, "aborting", ends)) {
+  for (const { reason } of await ends) {
     assert.deepEqual([reason?.name, reason?.cause], ["AbortError", "enough"]);
   }
   // This also needs a read permit.
-  await within(20_000, "a read", node.query("SELECT 1", [], { timeoutMs: 30_000 }));
-  await within(CLOSING, "closing", node.close());
+  await node.query("SELECT 1");
+  await node.close();
 });
 
-test("a signal aborts a waiting or idle stream, and its listener is removed", async (t) => {
-  const node = await standalone(t);
-  const controller = new AbortController();
-  const { signal } = controller;
-  for (let i = 0; i < 50; i++) {
-    for await (const _ of await node.queryStream(NUMBERS, [700], { signal })) {
-      // All of them.
+test(
+  "a signal aborts a waiting or idle stream, and its listener is removed",
+  GUARDED,
+  async (t) => {
+    const node = await standalone(t);
+    const controller = new AbortController();
+    const { signal } = controller;
+    for (let i = 0; i < 50; i++) {
+      for await (const _ of await node.queryStream(NUMBERS, [700], { signal })) {
+        // All of them.
+      }
+      await node.query("SELECT 1", [], { signal });
     }
-    await node.query("SELECT 1", [], { signal });
-  }
-  assert.equal(getEventListeners(signal, "abort").length, 0);
-  const waiting = await node.queryStream(STUCK, [], { signal, timeoutMs: 60_000 });
-  const buffered = await node.queryStream(NUMBERS, [1e7], { signal });
-  assert.equal((await waiting.next()).value.x, 1);
-  assert.deepEqual((await buffered.next()).value, { x: 1, t: "a" });
-  const next = waiting.next();
-  setTimeout(() => controller.abort(), 50);
-  await assert.rejects(within(30_000, "aborting", next), { name: "AbortError" });
-  await assert.rejects(buffered.next(), { name: "AbortError" });
-  assert.deepEqual(await buffered.next(), { done: true, value: undefined });
-  assert.equal(getEventListeners(signal, "abort").length, 0);
-});
+    assert.equal(getEventListeners(signal, "abort").length, 0);
+    const waiting = await node.queryStream(STUCK, [], { signal, timeoutMs: HOUR });
+    const buffered = await node.queryStream(NUMBERS, [1e7], { signal });
+    assert.equal((await waiting.next()).value.x, 1);
+    assert.deepEqual((await buffered.next()).value, { x: 1, t: "a" });
+    const next = waiting.next();
+    setTimeout(() => controller.abort(), 50);
+    await assert.rejects(next, { name: "AbortError" });
+    await assert.rejects(buffered.next(), { name: "AbortError" });
+    assert.deepEqual(await buffered.next(), { done: true, value: undefined });
+    assert.equal(getEventListeners(signal, "abort").length, 0);
+  },
+);
 
 test("the errors of a stream have their codes", async (t) => {
   const node = await standalone(t);

@@ -1,15 +1,38 @@
 // Shared by the tests: directories, ports, clusters, other processes.
 
+import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { appendFileSync, mkdtempSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { open } from "quorumlite";
 
 /** The folder of the package. */
 export const PACKAGE = dirname(dirname(fileURLToPath(import.meta.url)));
+
+/** A timeout that only a hang exceeds, in milliseconds. */
+export const HANG = 60_000;
+
+/** The timeout of a call that must end in another way. A test that waits for it hangs. */
+export const HOUR = 3_600_000;
+
+/** Options for a test that fails by hanging. Node.js sets no limit by itself. */
+export const GUARDED = { timeout: 5 * HANG };
+
+/** More streams than a database may have open, so that the last ones fail if all of them leak. */
+export const TOO_MANY_STREAMS = 257;
+
+/** Waits until `holds`, which may be asynchronous, returns a truthy value. */
+export async function until(what, holds) {
+  const deadline = Date.now() + HANG;
+  while (!(await holds())) {
+    assert.ok(Date.now() < deadline, `it did not happen: ${what}`);
+    await sleep(5);
+  }
+}
 
 /** A directory that is removed after the test. */
 export function directory(t) {
@@ -71,7 +94,7 @@ export async function cluster(t, options = {}) {
 export function program(
   source,
   args = [],
-  { cwd = PACKAGE, type = "module", timeout = 60_000 } = {},
+  { cwd = PACKAGE, type = "module", timeout = HANG } = {},
 ) {
   return run(process.execPath, [`--input-type=${type}`, "-e", source, "--", ...args], {
     cwd,
@@ -80,7 +103,7 @@ export function program(
 }
 
 /** Runs a command; resolves to its status, signal and output. */
-export function run(command, args, { cwd = PACKAGE, timeout = 60_000, env = process.env } = {}) {
+export function run(command, args, { cwd = PACKAGE, timeout = HANG, env = process.env } = {}) {
   return new Promise((resolve, reject) => {
     const child = spawn(command, args, { cwd, env, timeout, stdio: ["ignore", "pipe", "pipe"] });
     let stdout = "";
@@ -94,6 +117,13 @@ export function run(command, args, { cwd = PACKAGE, timeout = 60_000, env = proc
 
 /** Options for a test that `make node-test` leaves to `make node-test-release`. */
 export const SLOW = { skip: Boolean(process.env.QUORUMLITE_SKIP_SLOW) && "slow" };
+
+/** The reason for a skip, if something is `missing`. `make test` lists it, and fails in CI. */
+export function needs(missing) {
+  const log = process.env.QUORUMLITE_SKIP_LOG;
+  if (log) appendFileSync(log, `NOT TESTED: the Node.js tests that need ${missing}\n`);
+  return `needs ${missing}`;
+}
 
 const [major, minor] = process.versions.node.split(".").map(Number);
 

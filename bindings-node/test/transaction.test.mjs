@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { availableParallelism } from "node:os";
 import { test } from "node:test";
 import { AbortError, QuorumliteError, Transaction } from "quorumlite";
-import { cluster, standalone } from "./support.mjs";
+import { HANG, cluster, standalone } from "./support.mjs";
 
 const ENDLESS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c";
@@ -192,10 +192,10 @@ test("options are validated and applied", async (t) => {
       assert.equal(await value(tx), 0);
       await assert.rejects(tx.execute("UPDATE t SET v = 2"), { kind: "Forbidden" });
     },
-    { readOnly: true, consistency: "linearizable", timeoutMs: 5000 },
+    { readOnly: true, consistency: "linearizable", timeoutMs: HANG },
   );
   assert.equal(
-    await node.transaction(add, { mode: "immediate", idleTimeoutMs: 8000, totalTimeoutMs: 9000 }),
+    await node.transaction(add, { mode: "immediate", idleTimeoutMs: HANG, totalTimeoutMs: HANG }),
     1,
   );
   const wrong = node.transaction(add, { mode: "exclusive" });

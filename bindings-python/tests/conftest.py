@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import itertools
 import os
@@ -89,6 +90,12 @@ def until(holds: Callable[[], object]) -> None:
     while not holds():
         assert time.monotonic() < end, "it did not happen"
         time.sleep(0.005)
+
+
+def block_until_an_outcome_arrives() -> None:
+    """Block the event loop until the outcome of a call is queued for it."""
+    loop = asyncio.get_running_loop()
+    until(lambda: loop._ready)  # type: ignore[attr-defined]
 
 
 def check(done: subprocess.CompletedProcess[str]) -> str:

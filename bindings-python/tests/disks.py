@@ -10,8 +10,8 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
 from machines import eventually
+from skips import skip_without
 
 EXT4_IOC_SHUTDOWN = 0x8004587D
 EXT4_GOING_FLAGS_NOLOGFLUSH = 2
@@ -28,7 +28,7 @@ def succeeds(*command: str | Path) -> bool:
 def small_disk(folder: Path, megabytes: int) -> Iterator[None]:
     """Mount a tmpfs on `folder`, or skip the test."""
     if not succeeds("mount", "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs", folder):
-        pytest.skip("cannot mount a file system")
+        skip_without("the right to mount a file system")
     try:
         yield
     finally:

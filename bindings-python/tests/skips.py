@@ -1,4 +1,4 @@
-"""Skips for a missing package or program. `make test` lists them at its end, and fails in CI."""
+"""Skips for a missing package, program or right. `make test` lists them, and fails in CI."""
 
 from __future__ import annotations
 
@@ -16,8 +16,14 @@ def _report(missing: str) -> str:
 
 
 def skip_without(missing: str) -> NoReturn:
-    """Skip the test or the module, because something is not installed."""
+    """Skip the test or the module, because this machine lacks something."""
     pytest.skip(_report(missing), allow_module_level=True)
+
+
+def require_root() -> None:
+    """Skip the test unless root runs it."""
+    if os.geteuid() != 0:
+        skip_without("root")
 
 
 def import_or_skip(module: str, oldest_version: str | None = None) -> Any:

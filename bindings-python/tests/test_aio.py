@@ -39,14 +39,14 @@ def test_async_api_matches_sync_api(tmp_path: Path) -> None:
             assert [r.rows_affected for r in two] == [1, 1]
             for level in ("none", "session", "acknowledged", "linearizable"):
                 rows = await node.query(
-                    "SELECT * FROM t WHERE id = :id", {"id": 2}, consistency=level, timeout=5
+                    "SELECT * FROM t WHERE id = :id", {"id": 2}, consistency=level, timeout=HANG
                 )
                 assert rows[0]["name"] == "bob"
             status = node.status()
             assert (await node.status()).node_id == status.node_id
             assert "quorumlite_term" in node.metrics_text()
             assert "quorumlite_term" in await node.metrics_text()
-            assert status.leader_id == await node.wait_for_leader(timeout=5)
+            assert status.leader_id == await node.wait_for_leader(timeout=HANG)
             assert [m.node_id for m in await node.members()] == [status.node_id]
             assert len((await node.content_hash()).hash) == 32
             assert repr(node).startswith("<quorumlite.aio.AsyncNode ")

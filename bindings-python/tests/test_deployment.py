@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 from conftest import HANG, RunPython, check, until
-from skips import import_or_skip
+from skips import import_or_skip, require_root
 
 import_or_skip("gunicorn")
 pytestmark = pytest.mark.slow
@@ -178,8 +178,7 @@ def test_replacing_celery_workers_fails_no_task(tmp_path: Path, run_python: RunP
 
 
 def test_root_does_not_take_over_from_the_service_user(run_python: RunPython) -> None:
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
+    require_root()
     script = """
         import os, signal, tempfile, quorumlite
         with tempfile.TemporaryDirectory(dir="/tmp") as folder:

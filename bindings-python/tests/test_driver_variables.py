@@ -34,7 +34,7 @@ DRIVERS = {
 # One connection's commit stays pending, because the follower is suspended. For as many seconds as
 # its second argument says, the program tries to insert the same key with another connection.
 SECOND_WRITER = """
-import os, signal, sqlite3, sys, threading, time
+import os, signal, sqlite3, subprocess, sys, threading, time
 follower, seconds = map(int, sys.argv[1:])
 first = driver.connect(path, check_same_thread=False)
 second = driver.connect(path, check_same_thread=False)
@@ -43,7 +43,8 @@ first.executescript("INSERT INTO t VALUES (0)")
 second.executescript("BEGIN; SELECT * FROM sqlite_master")
 first.execute("INSERT INTO t VALUES (1)")
 os.kill(follower, signal.SIGSTOP)
-time.sleep(0.1)
+while not subprocess.check_output(["ps", "-o", "state=", "-p", str(follower)]).startswith(b"T"):
+    time.sleep(0.01)
 threading.Thread(target=first.commit).start()
 
 has_seen_row = threading.Event()

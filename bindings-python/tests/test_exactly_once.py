@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import quorumlite
+from conftest import HANG
 from quorumlite import aio
 
 INSERT = "INSERT INTO t(v) VALUES (?)"
@@ -43,7 +44,7 @@ def test_a_transaction_with_a_key_commits_once(node: quorumlite.Node) -> None:
 def test_queued_writes_have_results_of_their_own(node: quorumlite.Node) -> None:
     writes = [node.enqueue(INSERT, [i]) for i in range(1000)]
     wrong = node.enqueue("INSERT INTO nowhere VALUES (1)")
-    last = node.enqueue(INSERT, ["last"], key="k", timeout=5)
+    last = node.enqueue(INSERT, ["last"], key="k", timeout=HANG)
     node.flush(timeout=30)
     assert all(write.done for write in writes)
     assert [write.wait().last_insert_rowid for write in writes] == list(range(1, 1001))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from contextlib import closing
 from datetime import datetime, timezone
@@ -13,7 +12,7 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import HANG
+from conftest import HANG, block_until_an_outcome_arrives
 from quorumlite import Change, Webhook, aio, dbapi2
 
 INSERT = "INSERT INTO t(v) VALUES ('a')"
@@ -98,7 +97,7 @@ def test_cancellation_loses_no_commit() -> None:
             async with node.feed("f") as feed:
                 task = asyncio.create_task(feed.next())
                 await asyncio.sleep(0)
-                time.sleep(0.05)  # The commit arrives while the event loop is blocked.
+                block_until_an_outcome_arrives()
                 task.cancel()
                 with pytest.raises(asyncio.CancelledError):
                     await task

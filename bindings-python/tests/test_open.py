@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import quorumlite
 import quorumlite.dbapi2
-from conftest import RunPython, check, until
+from conftest import HANG, RunPython, check, until
 
 
 def test_quick_start(run_python: RunPython) -> None:
@@ -75,7 +75,7 @@ def test_execute_batch_takes_an_iterator(node: quorumlite.Node) -> None:
 def test_query_at_every_level(node: quorumlite.Node, level: quorumlite.Consistency) -> None:
     node.execute("INSERT INTO t(v) VALUES (1)")
     assert node.query("SELECT v FROM t", consistency=level) == [(1,)]
-    with_more = node.query("SELECT v FROM t", [], consistency=level, max_staleness=30, timeout=5.5)
+    with_more = node.query("SELECT v FROM t", [], consistency=level, max_staleness=30, timeout=HANG)
     assert with_more == [(1,)]
 
 
@@ -83,7 +83,7 @@ def test_status_and_members(node: quorumlite.Node) -> None:
     status = node.status()
     assert status.state == "leader"
     assert status.role == "voter"
-    assert status.leader_id == status.node_id == node.wait_for_leader(timeout=5)
+    assert status.leader_id == status.node_id == node.wait_for_leader(timeout=HANG)
     assert len(status.cluster_id) == 32
     assert status.address is None
     assert status.applied_index <= status.commit_index <= status.last_log_index

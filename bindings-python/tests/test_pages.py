@@ -13,6 +13,7 @@ import pytest
 import sites
 from machines import eventually
 from sites import RemoteError, Site, flip_bit
+from skips import require_root
 
 pytestmark = pytest.mark.skipif(
     os.name == "nt" or sys.version_info < (3, 11), reason="needs signals and SQLite's result codes"
@@ -123,8 +124,8 @@ def test_a_connection_continues_in_a_forked_child(site: Site) -> None:
     """) == [[1], [2], [3], [4]]
 
 
-@pytest.mark.skipif(os.name == "nt" or os.geteuid() != 0, reason="changes the user")
 def test_another_user_is_told_what_to_do(site: Site) -> None:
+    require_root()
     site.variables["QUORUMLITE_TIMEOUT"] = "3600"
     site.start().sql(CREATE)
     site.run("db = connect(); db.execute('SELECT * FROM t').fetchall()")

@@ -18,6 +18,7 @@ import sites
 from conftest import HANG
 from machines import TOOL, eventually
 from sites import RemoteError, Site, flip_bit, start
+from skips import skip_without
 
 pytestmark = pytest.mark.skipif(
     os.name == "nt" or sys.version_info < (3, 11), reason="needs signals and SQLite's result codes"
@@ -63,7 +64,7 @@ def test_no_instance_starts_before_the_existing_files_are_adopted(three: list[Si
     assert [site.wait().receive() for site in (b, c, a)] == [[[1]]] * 3
 
 
-@pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="mounts a file system")
+@pytest.mark.skipif(sys.platform != "linux", reason="mounts a file system")
 def test_a_machine_with_a_full_disk_stops_serving_and_recovers(three: list[Site]) -> None:
     a, b, _ = three
     for site in three:
@@ -73,7 +74,7 @@ def test_a_machine_with_a_full_disk_stops_serving_and_recovers(three: list[Site]
     if subprocess.run(
         ["mount", "-t", "tmpfs", "-o", "size=100m", "tmpfs", volume], check=False
     ).returncode:
-        pytest.skip("cannot mount a file system")
+        skip_without("the right to mount a file system")
     try:
         start(three)[0].sql(CREATE, name)
         b.until_plain(ROWS, [[1]], name)

@@ -20,6 +20,7 @@ import pytest
 import sites
 from machines import eventually
 from sites import RemoteError, Site, flip_bit, start
+from skips import skip_without
 
 pytestmark = pytest.mark.skipif(
     os.name == "nt" or sys.version_info < (3, 11), reason="needs signals and SQLite's result codes"
@@ -120,11 +121,13 @@ def test_kills_lose_nothing(arrangement: str, request: pytest.FixtureRequest) ->
     check(group)
 
 
-@pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs strace")
 @pytest.mark.parametrize("side", ["enter", "exit"])
 @pytest.mark.slow
 def test_the_owner_is_killed_at_each_step_of_apply(sharing: list[Site], side: str) -> None:
     """strace holds the apply thread before or after its n-th write, while others continue."""
+    if not shutil.which("strace"):
+        skip_without("strace")
     start(sharing)[0].sql(SCHEMA)
     for step in range(1, 6):
         pid = sharing[0].status()["owner_pid"]
@@ -138,7 +141,7 @@ def test_the_owner_is_killed_at_each_step_of_apply(sharing: list[Site], side: st
             try:
                 assert strace.stderr
                 if "attached" not in strace.stderr.readline():
-                    pytest.skip("this user may not trace processes")
+                    skip_without("the right to trace processes")
                 for site in sharing:
                     site.run(WORKLOAD)
                 eventually(lambda: trace.read_text().count("pwrite64(") >= step)  # noqa: B023

@@ -13,6 +13,7 @@ import pytest
 import sites
 from machines import eventually
 from sites import RemoteError, Site
+from skips import skip_without
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals")
 only_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
@@ -38,7 +39,7 @@ def run_child(site: Site, script: str, then: str, wrapper: str = "") -> None:
 
 def require(wrapper: str) -> None:
     if subprocess.run(f"{wrapper} true", shell=True, check=False).returncode:
-        pytest.skip(f"may not run {wrapper}")
+        skip_without(f"the right to run {wrapper}")
 
 
 @pytest.mark.parametrize("mode", ["DELETE", "WAL"])

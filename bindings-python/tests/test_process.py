@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import quorumlite
 from conftest import RunPython, check
+from skips import require_root
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no such thing")
 
@@ -168,9 +169,9 @@ def test_a_blocked_signal_stays_blocked(run_python: RunPython) -> None:
     assert printed == "True SIGTERM\n"
 
 
-@pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() != 0, reason="needs another user")
 def test_thread_creation_failure(run_python: RunPython) -> None:
     """The error is temporary and has a code; open nodes keep working and can close."""
+    require_root()
     # pytest's own directories are closed to other users.
     with tempfile.TemporaryDirectory() as place:
         Path(place).chmod(0o777)

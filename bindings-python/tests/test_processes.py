@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import RunPython, check
+from conftest import HANG, RunPython, check
 from quorumlite import dbapi2
 from skips import import_or_skip
 
@@ -92,7 +92,7 @@ def suspended(pid: int) -> Iterator[None]:
 def test_a_session_times_out_while_the_owner_is_suspended(
     tmp_path: Path, owner: int, before: list[str], during: str, code: str, rows: int
 ) -> None:
-    with quorumlite.open(tmp_path, timeout=1) as node, node.session() as session:
+    with quorumlite.open(tmp_path, timeout=HANG) as node, node.session(timeout=1) as session:
         for sql in before:
             session.execute(sql)
         with suspended(owner), pytest.raises(quorumlite.Error) as failed:
@@ -134,6 +134,8 @@ def test_a_directory_can_be_deleted_and_created_again(tmp_path: Path) -> None:
         shutil.rmtree(tmp_path / "n")
 
 
+# Outside the quick suite, because it measures time: a node lingers for two seconds.
+@pytest.mark.slow
 def test_a_lingering_node_does_not_delay_exit(run_python: RunPython) -> None:
     script = """
         import time

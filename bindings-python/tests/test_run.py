@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 from conftest import HANG, find_free_port
 from machines import TOOL, Machine, eventually, find_active, is_alive
+from skips import skip_without
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and process groups")
 linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux tracks descendants")
@@ -523,7 +524,7 @@ def test_an_instance_moves_when_its_disk_hangs(machines: list[Machine], program:
     disk.mkdir()
     mount = f"mkfs.ext4 -q {image} 512M && mount -o loop {image} {disk}"
     if subprocess.run(mount, shell=True, check=False).returncode != 0:
-        pytest.skip("needs root and loop devices")
+        skip_without("root and loop devices")
     try:
         start(machines, program)
         eventually(lambda: first.call(*TOOL, "move", str(disk), first.name).returncode == 0)

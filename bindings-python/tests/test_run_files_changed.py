@@ -23,6 +23,7 @@ from deployments import (
 )
 from machines import eventually
 from sites import RemoteError
+from skips import skip_without
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and process groups")
 slow = pytest.mark.slow
@@ -48,7 +49,7 @@ def test_a_deployment_that_brings_an_old_file_changes_nothing(
 ) -> None:
     program, *arguments = command.split()
     if not shutil.which(program):
-        pytest.skip(f"needs {program}")
+        skip_without(program)
     first = deployment.members[0]
     shutil.copy2(write_plain(first.data / "app.db", [1]), first.folder / "old.db")
     if program == "git":

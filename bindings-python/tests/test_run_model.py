@@ -32,6 +32,7 @@ from file_checker import Checker
 from file_model import NAMED_FILE, Model
 from machines import eventually
 from sites import RemoteError
+from skips import skip_without
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and process groups")
 
@@ -444,7 +445,7 @@ class Scenario:
 def test_a_power_cut_loses_what_was_not_synced(tmp_path: Path) -> None:
     disk = LoopDisk(tmp_path / "disk")
     if not disk.create():
-        pytest.skip("needs root and loop devices on Linux")
+        skip_without("root and loop devices on Linux")
     try:
         file = disk.folder / "file"
         file.write_bytes(b"old")
@@ -479,4 +480,4 @@ def test_files_follow_the_model(tmp_path: Path) -> None:
         with cleaning_up(deployment.members):
             Scenario(deployment, disks).run()
     if not disks:
-        pytest.skip("passed without power cuts, which need root and loop devices on Linux")
+        skip_without("root and loop devices on Linux for power cuts; the other faults passed")

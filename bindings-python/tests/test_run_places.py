@@ -14,6 +14,7 @@ import sites
 from conftest import HANG
 from machines import TOOL, eventually
 from sites import Site, start
+from skips import require_root
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and symbolic links")
 
@@ -153,8 +154,8 @@ def test_deleting_the_target_drops_the_database(three: list[Site]) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(os.name == "nt" or os.geteuid() != 0, reason="only root can give a link away")
 def test_the_node_does_not_write_through_the_link_of_a_stranger(three: list[Site]) -> None:
+    require_root()
     first, second, _ = three
     volume = link(first, "users", "../volume")
     os.lchown(first.data / "users", 54321, 54321)

@@ -83,8 +83,8 @@ def test_a_stream_ends_when_it_is_closed(node: quorumlite.Node) -> None:
     with pytest.raises(quorumlite.TimeoutError) as e:
         next(rows)
     assert e.value.code == "CANCELLED"
-    # Each open stream holds a read permit, and there are fewer permits than this.
-    for _ in range(200):
+    # Each open stream holds one of 256 permits.
+    for _ in range(257):
         next(node.query_stream(NUMBERS, [10_000_000], timeout=30))
     rows = node.query_stream(NUMBERS, [10_000_000])
     node.close()
@@ -257,6 +257,14 @@ def test_a_signal_may_use_and_close_the_session_in_the_middle_of_its_read() -> N
     assert e.value.code in ("CANCELLED", "CLOSED")
 
 
+async def _until_permits_are_taken(node: aio.AsyncNode) -> None:
+    while True:
+        with pytest.raises((quorumlite.BusyError, quorumlite.TimeoutError)) as e:
+            await node.query(ENDLESS, timeout=0.01)
+        if e.value.code == "BUSY_LIMIT":
+            return
+
+
 def test_cancelled_reads_release_their_permits(tmp_path: Path) -> None:
     async def main() -> None:
         async with await aio.open(tmp_path / "n") as node:
@@ -266,7 +274,7 @@ def test_cancelled_reads_release_their_permits(tmp_path: Path) -> None:
                     for level in ("none", "session", "linearizable")
                     for _ in range(30)
                 ]
-                await asyncio.sleep(0.2)
+                await asyncio.wait_for(_until_permits_are_taken(node), HANG)
                 for read in reads:
                     read.cancel()
                 ends = await asyncio.gather(*reads, return_exceptions=True)

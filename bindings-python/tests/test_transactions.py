@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import RunPython, check
+from conftest import HANG, RunPython, check
 from quorumlite import aio
 
 
@@ -131,13 +131,13 @@ def test_a_function_is_retried_on_conflict(node: quorumlite.Node) -> None:
 
 
 def test_options_are_validated_and_applied(node: quorumlite.Node) -> None:
-    with node.transaction(read_only=True, consistency="linearizable", timeout=5) as tx:
+    with node.transaction(read_only=True, consistency="linearizable", timeout=HANG) as tx:
         assert len(tx.query("SELECT * FROM t")) == 0
         node.execute("INSERT INTO t(v) VALUES (1)")
         assert len(tx.query("SELECT * FROM t")) == 0
         with pytest.raises(quorumlite.ForbiddenError):
             tx.execute("INSERT INTO t(v) VALUES (2)")
-    with node.transaction(mode="immediate", idle_timeout=1, total_timeout=10) as tx:
+    with node.transaction(mode="immediate", idle_timeout=HANG, total_timeout=HANG) as tx:
         assert len(tx.query("SELECT * FROM t")) == 1
     with pytest.raises(quorumlite.ConfigError) as e:
         node.transaction(mode="exclusive")  # type: ignore[arg-type]

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import platform
 import subprocess
 from pathlib import Path
 
 import pytest
 from conftest import RunPython, check
+from skips import skip_without
 
 
-@pytest.mark.skipif(
-    not Path("/usr/share/i18n/locales/de_DE").exists(), reason="needs glibc's locale sources"
-)
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="builds a locale of glibc")
 def test_vectors_ignore_the_locale(
     tmp_path: Path, run_python: RunPython, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    if not Path("/usr/share/i18n/locales/de_DE").exists():
+        skip_without("glibc's locale sources")
     subprocess.run(["localedef", "-i", "de_DE", "-f", "ISO-8859-1", tmp_path / "de"], check=True)
     monkeypatch.setenv("LOCPATH", str(tmp_path))
     script = """

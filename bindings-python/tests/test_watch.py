@@ -5,12 +5,11 @@ from __future__ import annotations
 import asyncio
 import signal
 import sys
-import time
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 import quorumlite
-from conftest import HANG
+from conftest import HANG, block_until_an_outcome_arrives
 from quorumlite import aio
 
 INSERT = "INSERT INTO t DEFAULT VALUES"
@@ -99,7 +98,7 @@ def test_a_result_survives_cancellation_but_not_close(close: bool) -> None:
         async with aio.open(":memory:") as node, node.watch("SELECT 7") as watch:
             task = asyncio.create_task(watch.next())
             await asyncio.sleep(0)
-            time.sleep(0.05)  # The result arrives while the event loop is blocked.
+            block_until_an_outcome_arrives()
             task.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await task

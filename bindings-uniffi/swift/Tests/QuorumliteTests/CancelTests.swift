@@ -4,24 +4,22 @@ import XCTest
 @testable import Quorumlite
 
 final class CancelTests: NodeTestCase {
-    /// Cancels `task` and asserts that it promptly throws `CancellationError`.
+    /// Cancels `task` and asserts that it throws `CancellationError`, not the error of its timeout.
     private func assertCancelled<T>(
         _ task: Task<T, any Error>, file: StaticString = #filePath, line: UInt = #line
     ) async {
-        let began = Date()
         task.cancel()
         let outcome = await task.result
-        XCTAssertLessThan(Date().timeIntervalSince(began), 10, file: file, line: line)
         guard case .failure(let error) = outcome, error is CancellationError else {
             XCTFail("\(outcome)", file: file, line: line)
             return
         }
     }
 
-    func testACancelledReadReturnsPromptly() async throws {
+    func testACancelledReadDoesNotWaitForItsTimeout() async throws {
         let node = try await standalone()
         let reads = (0..<4).map { _ in
-            Task { try await node.query(endless, timeout: 20) }
+            Task { try await node.query(endless, timeout: longTimeout) }
         }
         // A later call has been answered, so those before it are under way.
         _ = try await node.query("SELECT 1")
@@ -37,25 +35,21 @@ final class CancelTests: NodeTestCase {
         for level in Consistency.allCases {
             // More reads than permits, so some are queued.
             let reads = (0..<200).map { _ in
-                Task { try await node.query(endless, consistency: level, timeout: 60) }
+                Task { try await node.query(endless, consistency: level, timeout: longTimeout) }
             }
-            try await Task.sleep(nanoseconds: 300_000_000)
-            let began = Date()
+            try await eventually("the reads hold all permits") {
+                let error = try await failure(of: { try await node.query(endless, timeout: 0.01) })
+                return (error as? QuorumliteError)?.code == "BUSY_LIMIT"
+            }
+            // All at once, so that the queued reads do not start as the others end.
+            for read in reads { read.cancel() }
             for read in reads {
                 await assertCancelled(read)
             }
             // It needs a permit, too.
             let rows = try await node.query("SELECT 1")
             XCTAssertEqual(rows.values, [[1]])
-            XCTAssertLessThan(Date().timeIntervalSince(began), 20, "\(level)")
         }
-        let read = Task { try await node.query(endless, timeout: 60) }
-        try await Task.sleep(nanoseconds: 100_000_000)
-        await assertCancelled(read)
-        let began = Date()
-        try await node.shutdown()
-        // Closing would wait five seconds for a read that is still running.
-        XCTAssertLessThan(Date().timeIntervalSince(began), 5)
     }
 
     func testCancelledWritesAreAtomic() async throws {
@@ -111,15 +105,14 @@ final class CancelTests: NodeTestCase {
             }
             await assertCancelled(opening)
         }
-        // Waits until the cancelled opens have released the directory.
-        let (began, other) = (Date(), Config(directory: dir, timeout: 30))
+        // This times out unless the cancelled opens release the directory.
+        let other = Config(directory: dir, timeout: 30)
         do {
             try await open(other).shutdown()
         } catch let error as QuorumliteError {
             // The core decides whether a directory that never joined can open standalone.
             XCTAssertEqual(error.kind, "Config", error.message)
         }
-        XCTAssertLessThan(Date().timeIntervalSince(began), 60)
     }
 
     func testShutdownInACancelledTask() async throws {

@@ -51,7 +51,7 @@ final class ExactlyOnceTests: NodeTestCase {
         for i in 0..<1000 {
             writes.append(try await node.enqueue(insert, [i]))
         }
-        let wrong = try await node.enqueue("INSERT INTO nowhere VALUES (1)", timeout: 5)
+        let wrong = try await node.enqueue("INSERT INTO nowhere VALUES (1)", timeout: 60)
         try await node.flush(timeout: 30)
         for (i, write) in writes.enumerated() {
             let result = try await write.wait()

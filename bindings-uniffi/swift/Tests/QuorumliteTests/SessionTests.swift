@@ -45,7 +45,7 @@ final class SessionTests: NodeTestCase {
 
     func testASessionSeesWritesFromAnother() async throws {
         let node = try await withTable()
-        let session = try node.session(timeout: 9, idleTimeout: 9, totalTimeout: 9)
+        let session = try node.session(timeout: 60, idleTimeout: 60, totalTimeout: 60)
         try await session.execute("INSERT INTO t(v) VALUES (1)")
         let other = try node.session(consistency: .none, after: session.index)
         let seen = try await other.execute("SELECT v FROM t").rows

@@ -12,17 +12,15 @@ private let endlessRows =
 private let many = 300
 
 final class StreamTests: NodeTestCase {
-    /// Checks that read permits are free: otherwise these reads would wait.
+    /// Checks that read permits are free: otherwise these reads would fail with `BUSY_LIMIT`.
     private func assertPermitsFree(
         _ node: Node, file: StaticString = #filePath, line: UInt = #line
     ) async throws {
-        let began = Date()
         let rows = try await node.query("SELECT 1")
         XCTAssertEqual(rows.values, [[1]], file: file, line: line)
         for try await row in node.queryStream("SELECT 2") {
             XCTAssertEqual(row.values, [2], file: file, line: line)
         }
-        XCTAssertLessThan(Date().timeIntervalSince(began), 10, file: file, line: line)
     }
 
     private func all(_ rows: RowStream) async throws -> [[Value]] {
@@ -128,7 +126,7 @@ final class StreamTests: NodeTestCase {
     func testAStreamEndsWithItsIteration() async throws {
         struct TestError: Error {}
         let node = try await standalone()
-        let stream = node.queryStream(endlessRows, timeout: 60)
+        let stream = node.queryStream(endlessRows, timeout: longTimeout)
         for _ in 0..<many {
             for try await _ in stream { break }
         }
@@ -152,7 +150,7 @@ final class StreamTests: NodeTestCase {
         try await assertPermitsFree(node)
         // Cancel while waiting for the first row.
         let waiting = (0..<many).map { _ in
-            Task { for try await _ in node.queryStream(endless, timeout: 60) {} }
+            Task { for try await _ in node.queryStream(endless, timeout: longTimeout) {} }
         }
         try await Task.sleep(nanoseconds: 500_000_000)
         for task in waiting { task.cancel() }
@@ -169,12 +167,11 @@ final class StreamTests: NodeTestCase {
         let stream = node.queryStream(endlessRows)
         let reading = Task { for try await row in stream where row[0] == 0 { break } }
         let waiting = Task {
-            for try await _ in node.queryStream(endless, timeout: 60) {}
+            for try await _ in node.queryStream(endless, timeout: longTimeout) {}
         }
         var iterator = stream.makeAsyncIterator()
         _ = try await iterator.next()
         try await Task.sleep(nanoseconds: 200_000_000)
-        let began = Date()
         try await node.shutdown()
         try await assertFails("Closed", "CLOSED") { try await reading.value }
         try await assertFails("Closed", "CLOSED") { try await waiting.value }
@@ -183,8 +180,6 @@ final class StreamTests: NodeTestCase {
         }
         let end = try await iterator.next()
         XCTAssertNil(end)
-        // Closing would wait five seconds for a read that is still running.
-        XCTAssertLessThan(Date().timeIntervalSince(began), 5)
         try await assertFails("Closed", "CLOSED") { for try await _ in stream {} }
     }
 

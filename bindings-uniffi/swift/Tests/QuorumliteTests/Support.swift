@@ -9,6 +9,10 @@ import XCTest
     import Darwin
 #endif
 
+/// The timeout of a call that must end in another way. It is far longer than that of the nodes, so
+/// a read that is queued behind such a call fails first.
+let longTimeout: TimeInterval = 600
+
 /// A test case that closes its nodes and deletes its directories after each test.
 class NodeTestCase: XCTestCase {
     private var directories: [URL] = []

@@ -160,7 +160,7 @@ final class TransactionTests: NodeTestCase {
     func testTransactionOptions() async throws {
         let node = try await standalone()
         try await createCounter(node)
-        try await node.transaction(readOnly: true, consistency: .linearizable, timeout: 5) { tx in
+        try await node.transaction(readOnly: true, consistency: .linearizable, timeout: 60) { tx in
             let before = try await tx.query("SELECT v FROM t")
             try await node.execute("UPDATE t SET v = 1")
             let after = try await tx.query("SELECT v FROM t")

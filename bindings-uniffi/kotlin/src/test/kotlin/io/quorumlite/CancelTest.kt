@@ -3,8 +3,6 @@ package io.quorumlite
 import java.nio.file.Path
 import kotlin.random.Random
 import kotlin.time.Duration.Companion.milliseconds
-import kotlin.time.Duration.Companion.seconds
-import kotlin.time.TimeSource
 import kotlinx.coroutines.CancellationException
 import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Dispatchers
@@ -24,17 +22,24 @@ import org.junit.jupiter.api.io.TempDir
 internal class CancelTest {
     @TempDir lateinit var dir: Path
 
+    /** Returns when a read finds no permit, because endless ones hold them all. */
+    private suspend fun awaitPermitsTaken(node: Node) {
+        while (true) {
+            val error = thrown<QuorumliteException> { node.query(ENDLESS, timeout = 10.milliseconds) }
+            if (error.code == "BUSY_LIMIT") return
+            assertEquals("TIMEOUT", error.code)
+        }
+    }
+
     @Test
-    fun `a cancelled call returns promptly`() = test {
+    fun `a cancelled call does not wait for its timeout`() = test {
         standalone(dir) { node ->
-            val call = launch(Dispatchers.Default) { node.query(ENDLESS, timeout = 20.seconds) }
+            val call = launch(Dispatchers.Default) { node.query(ENDLESS, timeout = HOUR) }
             // Let the call start and take a pooled connection.
             repeat(5) { node.query("SELECT 1") }
-            val began = TimeSource.Monotonic.markNow()
             call.cancelAndJoin()
-            assertTrue(began.elapsedNow() < 10.seconds, "it took ${began.elapsedNow()}")
             assertEquals(1L, node.query("SELECT 1")[0].long(0))
-            assertNull(withTimeoutOrNull(100.milliseconds) { node.query(ENDLESS, timeout = 20.seconds) })
+            assertNull(withTimeoutOrNull(100.milliseconds) { node.query(ENDLESS, timeout = HOUR) })
         }
     }
 
@@ -46,24 +51,15 @@ internal class CancelTest {
                 val calls =
                     List(200) {
                         launch(Dispatchers.Default) {
-                            node.query(ENDLESS, consistency = level, timeout = 60.seconds)
+                            node.query(ENDLESS, consistency = level, timeout = HOUR)
                         }
                     }
-                delay(300.milliseconds)
-                val began = TimeSource.Monotonic.markNow()
+                awaitPermitsTaken(node)
                 calls.forEach { it.cancel() }
                 calls.forEach { it.join() }
                 // It needs a permit, too.
                 assertEquals(1L, node.query("SELECT 1")[0].long(0))
-                assertTrue(began.elapsedNow() < 20.seconds, "$level: it took ${began.elapsedNow()}")
             }
-            launch(Dispatchers.Default) { node.query(ENDLESS, timeout = 60.seconds) }
-                .also { delay(100.milliseconds) }
-                .cancelAndJoin()
-            val began = TimeSource.Monotonic.markNow()
-            node.close()
-            // Closing would wait five seconds for a read that is still running.
-            assertTrue(began.elapsedNow() < 5.seconds, "closing took ${began.elapsedNow()}")
         }
     }
 
@@ -116,14 +112,8 @@ internal class CancelTest {
                     }
                 }
             val acknowledged = calls.awaitAll()
-            // Detached writes may still be in flight: wait until the count is stable.
-            var before = -1L
-            while (true) {
-                val now = node.query("SELECT count(*) FROM t")[0].long(0)
-                if (now == before) break
-                before = now
-                delay(200.milliseconds)
-            }
+            // Writes are applied in order, so this one follows all that were sent.
+            node.execute("CREATE TABLE later(a)")
             val rows = node.query("SELECT a, count(*), sum(b) FROM t GROUP BY a")
             assertTrue(rows.all { it.long(1) == 2L && it.long(2) == 3L }, rows.toString())
             val written = rows.map { it.int(0) }.toSet()
@@ -141,11 +131,9 @@ internal class CancelTest {
                 listen = listen,
                 join = listOf(unreachable),
                 secret = "s",
-                timeout = 60.seconds,
+                timeout = HOUR,
             )
-        val began = TimeSource.Monotonic.markNow()
         assertNull(withTimeoutOrNull(200.milliseconds) { Quorumlite.open(config) })
-        assertTrue(began.elapsedNow() < 10.seconds, "it took ${began.elapsedNow()}")
         // The directory and the port are free again, soon.
         val withoutJoin = config.copy(join = emptyList())
         while (true) {

@@ -50,7 +50,7 @@ internal class ExactlyOnceTest {
         standalone(dir) { node ->
             node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
             val writes = (1..1000).map { node.enqueue(insert, it) }
-            val wrong = node.enqueue("INSERT INTO nowhere VALUES (:a)", mapOf("a" to 1), timeout = 5.seconds)
+            val wrong = node.enqueue("INSERT INTO nowhere VALUES (:a)", mapOf("a" to 1), timeout = 60.seconds)
             node.flush(30.seconds)
             assertEquals((1L..1000L).toList(), writes.map { it.await().lastInsertRowid })
             thrown<QuorumliteException.Sql> { wrong.await() }

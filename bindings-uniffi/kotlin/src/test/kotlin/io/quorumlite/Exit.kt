@@ -2,9 +2,10 @@
 
 package io.quorumlite
 
+import java.io.File
 import kotlin.concurrent.thread
 import kotlin.system.exitProcess
-import kotlin.time.Duration.Companion.seconds
+import kotlin.time.Duration.Companion.hours
 import kotlinx.coroutines.DelicateCoroutinesApi
 import kotlinx.coroutines.GlobalScope
 import kotlinx.coroutines.delay
@@ -19,9 +20,9 @@ internal object Exit {
         runBlocking {
             val config = Config(dir, listen = listen.ifEmpty { null }, secret = listen.ifEmpty { null })
             if (how == "opening") {
-                val joining = config.copy(join = listOf("127.0.0.1:1"), timeout = 60.seconds)
+                val joining = config.copy(join = listOf("127.0.0.1:1"), timeout = 1.hours)
                 GlobalScope.launch { Quorumlite.open(joining) }
-                delay(100)
+                while (!File(dir, "quorumlite.lock").exists()) delay(5)
                 return@runBlocking
             }
             val node = Quorumlite.open(config)

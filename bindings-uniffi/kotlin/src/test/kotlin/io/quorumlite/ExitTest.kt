@@ -1,8 +1,6 @@
 package io.quorumlite
 
 import java.nio.file.Path
-import kotlin.time.Duration.Companion.seconds
-import kotlin.time.TimeSource
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertTrue
 import org.junit.jupiter.api.Test
@@ -13,10 +11,8 @@ internal class ExitTest {
     @TempDir lateinit var dir: Path
 
     private fun assertExits(how: String, status: Int, listen: String = ""): ProcessResult {
-        val began = TimeSource.Monotonic.markNow()
         val ended = jvm("io.quorumlite.Exit", how, dir.resolve("n").toString(), listen).run()
         assertEquals(status, ended.status, ended.output)
-        assertTrue(began.elapsedNow() < 60.seconds, "the process did not exit in time")
         return ended
     }
 

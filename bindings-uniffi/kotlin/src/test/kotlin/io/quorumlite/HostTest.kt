@@ -4,7 +4,6 @@ import java.io.File
 import java.nio.file.Path
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertTrue
-import org.junit.jupiter.api.Assumptions.assumeTrue
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.condition.EnabledOnOs
 import org.junit.jupiter.api.condition.OS
@@ -43,7 +42,7 @@ internal class HostTest {
         val other =
             "setpriv --reuid 54323 --clear-groups --inh-caps +dac_override --ambient-caps +dac_override".split(" ")
         val may = runCatching { ProcessBuilder(other + "true").run().status == 0 }
-        assumeTrue(may.getOrDefault(false), "needs root and setpriv")
+        skipUnless(may.getOrDefault(false), "root and setpriv")
         val java = program("threads", "-XX:+UseSerialGC", "-XX:-UseDynamicNumberOfCompilerThreads")
         java.command(other + java.command())
         val (status, output) = java.run()

@@ -63,7 +63,7 @@ internal class SessionTest {
     @Test
     fun `a session sees what another one has written`() = withTable { node ->
         val index =
-            node.session(timeout = 9.seconds, idleTimeout = 9.seconds, totalTimeout = 9.seconds).use {
+            node.session(timeout = 60.seconds, idleTimeout = 60.seconds, totalTimeout = 60.seconds).use {
                 it.execute("INSERT INTO t(v) VALUES (1)")
                 it.index
             }

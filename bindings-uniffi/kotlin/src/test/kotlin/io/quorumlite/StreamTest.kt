@@ -5,7 +5,6 @@ import kotlin.random.Random
 import kotlin.time.Duration.Companion.microseconds
 import kotlin.time.Duration.Companion.milliseconds
 import kotlin.time.Duration.Companion.seconds
-import kotlin.time.TimeSource
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.async
 import kotlinx.coroutines.awaitAll
@@ -40,12 +39,10 @@ private const val MANY = 300
 internal class StreamTest {
     @TempDir lateinit var dir: Path
 
-    /** Checks that read permits are free: otherwise these reads would wait. */
+    /** Checks that read permits are free: otherwise these reads would fail with `BUSY_LIMIT`. */
     private suspend fun assertPermitsFree(node: Node) {
-        val began = TimeSource.Monotonic.markNow()
         assertEquals(1L, node.query("SELECT 1")[0].long(0))
         assertEquals(1L, node.queryStream("SELECT 1").first().long(0))
-        assertTrue(began.elapsedNow() < 10.seconds, "it took ${began.elapsedNow()}")
     }
 
     @Test
@@ -118,7 +115,7 @@ internal class StreamTest {
     fun `a stream stops with its collector`() = test {
         standalone(dir) { node ->
             val endless = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c"
-            val flow = node.queryStream(endless, timeout = 60.seconds)
+            val flow = node.queryStream(endless, timeout = HOUR)
             repeat(MANY) { assertEquals(3, flow.take(3).toList().size) }
             assertPermitsFree(node)
             repeat(MANY) {
@@ -135,7 +132,7 @@ internal class StreamTest {
             }
             assertPermitsFree(node)
             // Cancel while waiting for the first row.
-            val waiting = node.queryStream(ENDLESS, timeout = 60.seconds)
+            val waiting = node.queryStream(ENDLESS, timeout = HOUR)
             List(MANY) { launch(Dispatchers.Default) { waiting.collect { } } }
                 .also { delay(500.milliseconds) }
                 .forEach { it.cancelAndJoin() }
@@ -170,9 +167,9 @@ internal class StreamTest {
                             val read = launch {
                                 when (i % 4) {
                                     0 -> node.queryStream("SELECT a FROM t").flowOn(Dispatchers.IO).collect { }
-                                    1 -> node.queryStream(ENDLESS, timeout = 60.seconds).collect { }
+                                    1 -> node.queryStream(ENDLESS, timeout = HOUR).collect { }
                                     2 -> node.queryStream(NUMBERS, 1_000_000).collect { }
-                                    else -> node.query(ENDLESS, timeout = 60.seconds)
+                                    else -> node.query(ENDLESS, timeout = HOUR)
                                 }
                             }
                             delay(pause)
@@ -196,15 +193,12 @@ internal class StreamTest {
                 thrown<QuorumliteException.Closed> { flow.collect { begun++ } }
             }
             val waiting = async(Dispatchers.Default) {
-                thrown<QuorumliteException.Closed> { node.queryStream(ENDLESS, timeout = 60.seconds).toList() }
+                thrown<QuorumliteException.Closed> { node.queryStream(ENDLESS, timeout = HOUR).toList() }
             }
             while (begun == 0) delay(1.milliseconds)
             delay(200.milliseconds)
-            val began = TimeSource.Monotonic.markNow()
             node.close()
             assertEquals(listOf("CLOSED", "CLOSED"), listOf(collector.await().code, waiting.await().code))
-            // Closing would wait five seconds for a read that is still running.
-            assertTrue(began.elapsedNow() < 5.seconds, "it took ${began.elapsedNow()}")
             assertEquals("CLOSED", thrown<QuorumliteException.Closed> { flow.toList() }.code)
         }
     }

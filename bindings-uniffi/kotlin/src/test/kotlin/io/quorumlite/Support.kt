@@ -2,6 +2,7 @@
 
 package io.quorumlite
 
+import java.io.File
 import java.io.IOException
 import java.net.InetAddress
 import java.net.ServerSocket
@@ -11,6 +12,7 @@ import java.util.concurrent.atomic.AtomicInteger
 import kotlin.io.path.createTempFile
 import kotlin.io.path.deleteIfExists
 import kotlin.io.path.readText
+import kotlin.time.Duration.Companion.hours
 import kotlin.time.Duration.Companion.minutes
 import kotlin.time.Duration.Companion.seconds
 import kotlinx.coroutines.CoroutineScope
@@ -18,6 +20,7 @@ import kotlinx.coroutines.runBlocking
 import kotlinx.coroutines.withTimeout
 import org.junit.jupiter.api.Assertions.assertNotNull
 import org.junit.jupiter.api.Assertions.fail
+import org.junit.jupiter.api.Assumptions.assumeTrue
 
 /** The folder of the repository. */
 internal val REPOSITORY: Path by lazy {
@@ -27,9 +30,21 @@ internal val REPOSITORY: Path by lazy {
 internal const val ENDLESS =
     "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c"
 
+/** The timeout of a call that must end in another way. A test that waits for it fails as hung. */
+internal val HOUR = 1.hours
+
 /** Runs a suspending test with a generous timeout. */
 internal fun test(body: suspend CoroutineScope.() -> Unit) {
     runBlocking { withTimeout(5.minutes) { body() } }
+}
+
+/** Skips the test if this machine lacks [what]. `make test` lists such skips, and fails in CI. */
+internal fun skipUnless(isAvailable: Boolean, what: String) {
+    val log: String? = System.getenv("QUORUMLITE_SKIP_LOG")
+    if (!isAvailable && log != null) {
+        File(log).appendText("NOT TESTED: the Kotlin tests that need $what\n")
+    }
+    assumeTrue(isAvailable, "needs $what")
 }
 
 /** A standalone node for [body]. */

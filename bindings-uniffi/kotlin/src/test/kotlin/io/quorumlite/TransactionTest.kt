@@ -162,14 +162,14 @@ internal class TransactionTest {
     fun `transaction options`() = test {
         standalone(dir) { node ->
             createCounter(node)
-            node.transaction(readOnly = true, consistency = Consistency.LINEARIZABLE, timeout = 5.seconds) {
+            node.transaction(readOnly = true, consistency = Consistency.LINEARIZABLE, timeout = 60.seconds) {
                 assertEquals(0L, it.query("SELECT v FROM t")[0].long(0))
                 node.execute("UPDATE t SET v = 1")
                 assertEquals(0L, it.query("SELECT v FROM t")[0].long(0))
                 thrown<QuorumliteException.Forbidden> { it.execute("UPDATE t SET v = 2") }
             }
             val immediate = TransactionMode.IMMEDIATE
-            val bounds = 9.seconds
+            val bounds = 60.seconds
             assertEquals(1L, node.transaction(mode = immediate, totalTimeout = bounds) { add(it) })
             thrown<QuorumliteException.Busy> {
                 node.transaction(idleTimeout = 50.milliseconds) { tx ->

@@ -19,6 +19,7 @@ import io.quorumlite.Rights
 import io.quorumlite.Role
 import java.io.File
 import java.net.ServerSocket
+import kotlin.time.Duration.Companion.hours
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.async
@@ -95,11 +96,12 @@ class ClusterTest {
     @Test
     fun `a dial-out replica opens offline, and its flow continues when it connects`() = withLeader { leader ->
         room(leader).count()
-        val device = start(config("device").copy(role = Role.LEARNER)).apply { suspend() }
+        // A wait for this timeout would fail the test.
+        val device = start(config("device").copy(role = Role.LEARNER, timeout = 1.hours)).apply { suspend() }
         leader.execute("INSERT INTO Item VALUES (1)")
         val db = room(device)
         val changes = db.invalidationTracker.createFlow("Item").produceIn(this)
-        withTimeout(5_000) { changes.receive() }
+        changes.receive()
         assertEquals(0, db.count())
         device.resume()
         changes.receive()
