@@ -74,8 +74,14 @@ async fn occupy_readers(node: &Node) -> tokio::task::JoinSet<()> {
             async move { _ = node.query_with(sql.into(), at(Consistency::None, 60_000)).await },
         );
     }
-    tokio::time::sleep(Duration::from_millis(200)).await;
-    reads
+    let began = Instant::now();
+    loop {
+        let probe = node.query_with("SELECT 1".into(), at(Consistency::None, 50)).await;
+        if probe.is_err_and(|error| error.code().as_str() == "BUSY_LIMIT") {
+            return reads;
+        }
+        assert!(began.elapsed() < TEST_TIMEOUT, "no read has to wait");
+    }
 }
 
 pub(crate) async fn close(nodes: [Node; 3]) {

@@ -106,6 +106,7 @@ async fn a_stream_ends_with_its_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_transaction_is_not_idle_while_its_stream_is_read() {
     let dir = tempfile::tempdir().unwrap();
     let node = node(&dir).await;

@@ -307,6 +307,7 @@ fn only_the_failure_of_the_leader_makes_others_wait() {
 
 /// The proxies hide the leader's exit from the other nodes.
 #[test]
+#[ignore = "timed: waits for real timeouts or measures time"]
 fn a_closing_leader_transfers_leadership() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let pauses = runtime.block_on(close_leaders());

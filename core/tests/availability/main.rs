@@ -1,7 +1,7 @@
 //! Availability and latency during leader failures, suspended members and connection floods.
 //!
-//! These tests measure time, so nextest runs each of them alone. With `cargo test`, pass
-//! `--include-ignored --test-threads=1`.
+//! The ignored tests measure time, so `make rust-test-slow` runs each of them alone. With
+//! `cargo test`, pass `--ignored --test-threads=1`.
 
 mod failover;
 #[cfg(unix)]

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorumlite::{Consistency, LockOptions, Node, SessionOptions};
+use quorumlite::{Config, Consistency, LockOptions, Node, SessionOptions};
 use quorumlite_base::error::WireError;
 use rustix::process::Signal;
 
@@ -22,7 +22,11 @@ fn insert(value: usize) -> String {
 }
 
 async fn start() -> Cluster {
-    let cluster = Cluster::start().await;
+    start_with(|config| config).await
+}
+
+async fn start_with(adjust: fn(Config) -> Config) -> Cluster {
+    let cluster = Cluster::start_with(adjust).await;
     cluster.nodes[0].execute(TABLE, ()).await.unwrap();
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
     cluster
@@ -88,7 +92,8 @@ async fn nodes_are_served_in_order_whatever_their_busy_timeout() {
 /// Every caller continues until all have committed enough, so no node's queue ever empties.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_node_starves_and_no_transaction_fails() {
-    let cluster = start().await;
+    // A busy machine must not make a holder lose its lease.
+    let cluster = start_with(|config| config.failure_timeout(Duration::from_secs(10))).await;
     let commits = [(); 12].map(|()| AtomicUsize::new(0));
     let counts = || commits.iter().map(|count| count.load(Ordering::SeqCst));
     let caller = async |i: usize| {

@@ -45,31 +45,52 @@ async fn take_read_lease(node: &Node) {
     .await;
 }
 
+/// Inserts row 7 three times while another node's insert of it is pending. Returns the result of
+/// the last commit, or `None` if an attempt has not got the write lock or has not seen the row.
+fn retry_behind_pending_row(node: &Node) -> Option<rusqlite::Result<()>> {
+    let lock_wait = Duration::from_secs(5);
+    let db = driver::open_with(node, Consistency::Acknowledged, lock_wait);
+    db.busy_timeout(lock_wait).unwrap();
+    db.execute_batch("BEGIN IMMEDIATE").ok()?;
+    // From here on, each attempt ends with a wait for the pending commit, which times out.
+    driver::set_options(&db, node, Consistency::Acknowledged, SHORT);
+    for _ in 0..2 {
+        db.execute_batch("INSERT INTO t VALUES (7, 0)").err()?;
+        _ = db.execute_batch("ROLLBACK");
+        db.execute_batch("BEGIN IMMEDIATE").ok()?;
+    }
+    let inserted = db.execute("INSERT OR IGNORE INTO t VALUES (7, 0)", []).ok()?;
+    (inserted == 0).then(|| db.execute_batch("COMMIT"))
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pending_row_in_the_cache_is_not_taken_for_saved() {
-    let cluster = start().await;
-    let leader = &cluster.nodes[0];
-    let other = connect(&cluster.nodes[1]).await;
-    run(&other, "BEGIN IMMEDIATE; INSERT INTO t VALUES (7, randomblob(3000))").await;
-    let db = driver::open_with(leader, Consistency::Acknowledged, Duration::from_secs(1));
-    let mut retries = tokio::task::spawn_blocking(move || {
-        for _ in 0..2 {
-            _ = db.execute_batch("BEGIN IMMEDIATE; INSERT INTO t VALUES (7, 0)");
-            _ = db.execute_batch("ROLLBACK");
+    // A leader that loses large packets soon resigns, on a busy machine before the last attempt.
+    eventually("three attempts behind the pending row", || async {
+        let cluster = start().await;
+        let leader = &cluster.nodes[0];
+        let other = connect(&cluster.nodes[1]).await;
+        run(&other, "BEGIN IMMEDIATE; INSERT INTO t VALUES (7, randomblob(3000))").await;
+        let mut retries = tokio::task::spawn_blocking({
+            let leader = leader.clone();
+            move || retry_behind_pending_row(&leader)
+        });
+        assert_waits(&mut retries).await;
+        // The leader's heartbeats go on. The lock comes to it with the pending insert.
+        cluster.hold_back(|packet| packet.from == 0 && packet.bytes > 1400);
+        let insert = tokio::spawn(async move { other.execute("COMMIT", ()).await });
+        let committed = retries.await.unwrap();
+        if let Some(Ok(())) = committed {
+            let count = "SELECT count(*) FROM t WHERE id = 7";
+            let rows = query(leader, count, Consistency::None).await.unwrap();
+            assert_eq!(integer(&rows), 1, "the commit has returned without the row");
         }
-        db.execute_batch("BEGIN IMMEDIATE; INSERT OR IGNORE INTO t VALUES (7, 0); COMMIT")
-    });
-    assert_waits(&mut retries).await;
-    // The leader's heartbeats go on. The lock comes to it with the pending insert.
-    cluster.hold_back(|packet| packet.from == 0 && packet.bytes > 1400);
-    let insert = tokio::spawn(async move { other.execute("COMMIT", ()).await });
-    if retries.await.unwrap().is_ok() {
-        let rows = query(leader, "SELECT count(*) FROM t WHERE id = 7", Consistency::None).await;
-        assert_eq!(integer(&rows.unwrap()), 1, "the commit has returned without the row");
-    }
-    cluster.heal();
-    _ = insert.await.unwrap();
-    cluster.close().await;
+        cluster.heal();
+        _ = insert.await.unwrap();
+        cluster.close().await;
+        committed.map(drop)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,16 +2,20 @@
 //! `linearizable` while leadership moves: no read goes back in time.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorumlite::{Consistency, Node, params};
 use tokio::sync::watch;
 
 use crate::support::churn::move_leadership;
-use crate::support::{Cluster, equal_content, integer, query};
+use crate::support::{Cluster, equal_content, eventually, integer, query};
 
-const TOTAL: Duration = Duration::from_secs(8);
+const TRANSFER_INTERVAL: Duration = Duration::from_millis(200);
+/// The test continues until it has had this many terms, writes, and reads of each reader.
+const TERMS: u64 = 30;
+const WRITES: i64 = 20;
+const READS: u64 = 20;
 /// Readers on each node.
 const READERS: usize = 2;
 
@@ -22,6 +26,8 @@ struct History {
     begun: AtomicI64,
     /// The highest value that was acknowledged to the writer or returned to any reader.
     known: AtomicI64,
+    /// How many reads each reader has finished.
+    reads: [AtomicU64; 3 * READERS],
 }
 
 async fn write(nodes: Vec<Node>, history: Arc<History>, stopped: watch::Receiver<bool>) -> i64 {
@@ -36,10 +42,8 @@ async fn write(nodes: Vec<Node>, history: Arc<History>, stopped: watch::Receiver
     value
 }
 
-async fn read(node: Node, history: Arc<History>, stopped: watch::Receiver<bool>) -> u64 {
-    let mut reads = 0;
+async fn read(node: Node, reader: usize, history: Arc<History>, stopped: watch::Receiver<bool>) {
     while !*stopped.borrow() {
-        reads += 1;
         let at_least = history.known.load(Ordering::SeqCst);
         let rows = query(&node, "SELECT value FROM register", Consistency::Linearizable)
             .await
@@ -52,8 +56,8 @@ async fn read(node: Node, history: Arc<History>, stopped: watch::Receiver<bool>)
             "{node:?} read {value}; {at_least} was known before the read began and \
              {at_most} was the last write that had begun when it ended"
         );
+        history.reads[reader].fetch_add(1, Ordering::SeqCst);
     }
-    reads
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,21 +71,28 @@ async fn a_register_never_goes_back_while_leadership_moves() {
     let (stop, stopped) = watch::channel(false);
     let writer = tokio::spawn(write(cluster.nodes.clone(), history.clone(), stopped.clone()));
     let mut readers = Vec::new();
-    for i in 0..3 {
-        for _ in 0..READERS {
-            // Use a separate handle, so that other readers do not advance its session index.
-            let handle = cluster.open(i).await.unwrap();
-            readers.push(tokio::spawn(read(handle, history.clone(), stopped.clone())));
-        }
+    for reader in 0..3 * READERS {
+        // Use a separate handle, so that other readers do not advance its session index.
+        let handle = cluster.open(reader % 3).await.unwrap();
+        readers.push(tokio::spawn(read(handle, reader, history.clone(), stopped.clone())));
     }
-    let terms = move_leadership(&cluster.nodes, Duration::from_millis(200), TOTAL).await;
+    let mut terms = 0;
+    while terms < TERMS {
+        let moves = move_leadership(&cluster.nodes, TRANSFER_INTERVAL, 5 * TRANSFER_INTERVAL).await;
+        assert!(moves > 0, "leadership does not move");
+        terms += moves;
+    }
+    eventually("enough writes and reads while leadership moves", || async {
+        move_leadership(&cluster.nodes, TRANSFER_INTERVAL, TRANSFER_INTERVAL).await;
+        let has_read = history.reads.iter().all(|reads| reads.load(Ordering::SeqCst) >= READS);
+        (has_read && history.known.load(Ordering::SeqCst) >= WRITES).then_some(())
+    })
+    .await;
     stop.send_replace(true);
     let last = writer.await.unwrap();
     for reader in readers {
-        assert!(reader.await.unwrap() >= 20, "a reader stood still");
+        reader.await.unwrap();
     }
-    assert!(terms >= 10, "leadership moved {terms} times only");
-    assert!(last >= 20, "{last} writes only");
     for node in &cluster.nodes {
         let rows = query(node, "SELECT value FROM register", Consistency::Linearizable).await;
         assert_eq!(integer(&rows.unwrap()), last);

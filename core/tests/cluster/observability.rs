@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
@@ -309,7 +308,6 @@ async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
     let node = Node::open(config).await.unwrap();
     node.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
     eventually("the next report, or the last", || async {
-        tokio::time::sleep(Duration::from_millis(100)).await;
         // Metrics are exported one at a time.
         let names = ["quorumlite_writes_total", "quorumlite_serving"];
         (names.map(|name| recorded.get(name, "counted")) == [Some(3.0), Some(1.0)]).then_some(())

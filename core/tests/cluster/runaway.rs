@@ -36,7 +36,9 @@ async fn count(node: &Node) -> i64 {
     integer(&query(node, "SELECT count(*) FROM t", Consistency::Linearizable).await.unwrap())
 }
 
+/// The simulation checks the bound for single writes without a real clock, in `check_runaway`.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_runaway_write_holds_the_lock_until_its_timeout_and_no_longer() {
     let cluster = Cluster::start().await;
     let [leader, second, third] = &cluster.nodes[..] else { panic!("three nodes") };

@@ -6,7 +6,7 @@ use quorumlite::{Config, Node, Result, Rights, Role};
 use crate::support::authority::Authority;
 use crate::support::files::{WAL, driver};
 use crate::support::sessions::{connect, fails, run};
-use crate::support::{TEST_TIMEOUT, free_address, member};
+use crate::support::{ENDLESS_TIMEOUT, TEST_TIMEOUT, free_address, member, without_waiting};
 
 async fn write(device: &Config) -> Result<()> {
     let node = Node::open(device.clone()).await?;
@@ -104,7 +104,7 @@ async fn a_device_can_neither_take_the_write_lock_nor_send_pages() {
     server.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let token = server.issue_token("phone", Rights::Write, None, None).await.unwrap();
     let config = Config::new(dir.path().join("phone")).role(Role::Learner).join([&address]);
-    let device = Node::open(config.token(token).timeout(TEST_TIMEOUT)).await.unwrap();
+    let device = Node::open(config.token(token).timeout(ENDLESS_TIMEOUT)).await.unwrap();
     let backup = dir.path().join("backup.db");
     device.backup(&backup, Default::default()).await.unwrap();
 
@@ -128,15 +128,14 @@ async fn a_device_can_neither_take_the_write_lock_nor_send_pages() {
     ] {
         assert_eq!(error.code().as_str(), "FORBIDDEN_RIGHTS", "{error}");
     }
-    let begun = std::time::Instant::now();
-    tokio::task::block_in_place(|| {
-        let real = driver(&device);
+    let real = driver(&device);
+    let refusals = tokio::task::spawn_blocking(move || {
         assert_eq!(real.query_row("SELECT sum(a) FROM t", [], |row| row.get(0)), Ok(3));
         for sql in ["BEGIN IMMEDIATE", "DELETE FROM t"] {
             real.execute_batch(sql).expect_err(sql);
         }
     });
-    assert!(begun.elapsed() < TEST_TIMEOUT / 2, "it has waited for the lock");
+    without_waiting(refusals).await.unwrap();
     assert_eq!(server.content_hash().await.unwrap().hash, before);
     device.close().await.unwrap();
     server.close().await.unwrap();

@@ -8,6 +8,7 @@ use quorumlite::{ErrorKind, Node, Result, Session, Statement, TransactionOptions
 use tempfile::TempDir;
 
 use crate::common::sessions::{connect, fails, number, run, spawn_waiter, text};
+use crate::common::without_waiting;
 use crate::support::{Child, client_of, config, until_owner};
 
 const SCHEMA: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)";
@@ -169,8 +170,8 @@ async fn a_killed_client_frees_the_write_lock() {
     holder.execute("INSERT INTO t(v) VALUES (1)");
     let waiter = spawn_waiter(&node, "INSERT INTO t(v) VALUES (2)").await;
     holder.kill();
-    // The holder's idle timeout is a minute.
-    tokio::time::timeout(Duration::from_secs(10), waiter).await.unwrap().unwrap();
+    // The holder's idle timeout is endless.
+    without_waiting(waiter).await.unwrap();
     assert_eq!(text(&connect(&node).await, VALUES).await, "2");
 }
 

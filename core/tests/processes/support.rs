@@ -7,10 +7,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite::{Config, Node};
+use quorumlite::{Config, Node, SessionOptions};
 
 use crate::common::process::{Process, SETUP, serve};
-use crate::common::{SECRET, eventually};
+use crate::common::{ENDLESS_TIMEOUT, SECRET, eventually};
 
 /// The options of a standalone node, with a timeout that suits a busy machine.
 pub fn config(dir: &Path) -> Config {
@@ -117,7 +117,8 @@ pub fn child_process() {
     let Some(config) = child_config() else { return };
     let runtime = quorumlite::host::runtime().unwrap();
     let node = runtime.block_on(Node::open(config)).unwrap();
-    let session = runtime.block_on(async { node.session(Default::default()) }).unwrap();
+    let options = SessionOptions { idle_timeout: ENDLESS_TIMEOUT, ..Default::default() };
+    let session = runtime.block_on(async { node.session(options) }).unwrap();
     let mut locks = Vec::new();
     serve(|command| {
         runtime.block_on(async {

@@ -1,17 +1,20 @@
 //! Read cancellation, concurrent reads and large results.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use quorumlite::{
-    Cancel, Config, Consistency, Error, ErrorKind, Node, ReadOptions, RowStream, Statement, Value,
-    WriteOptions, params,
+    Cancel, Config, Consistency, Error, ErrorKind, Node, ReadOptions, RowStream, Rows, Statement,
+    Value, WriteOptions, params,
 };
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::support::subprocess::ran_in_subprocess;
-use crate::support::{Cluster, TEST_TIMEOUT, eventually, integer};
+use crate::support::{
+    Cluster, ENDLESS_TIMEOUT, TEST_TIMEOUT, eventually, integer, without_waiting,
+};
 
 /// A query that never finishes.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
@@ -30,6 +33,15 @@ fn local(timeout: Duration) -> ReadOptions {
         timeout: Some(timeout),
         ..Default::default()
     }
+}
+
+/// Waits until as many reads run as the node allows, so that others are queued.
+async fn until_reads_queue(node: &Node) {
+    eventually("a queue of reads", || async {
+        let probe = node.query_with("SELECT 1".into(), local(Duration::from_millis(50)));
+        probe.await.err().filter(|error| error.code().as_str() == "BUSY_LIMIT")
+    })
+    .await;
 }
 
 /// The resident memory of this process, in KiB.
@@ -72,7 +84,7 @@ async fn cancel_many_reads(name: &str) {
                 })
             })
             .collect();
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        until_reads_queue(&node).await;
         for read in &reads {
             read.abort();
         }
@@ -100,25 +112,23 @@ async fn a_read_is_cancelled_by_its_token_at_every_level() {
         let cancel = Cancel::new();
         let options = ReadOptions {
             consistency: Some(level.parse().unwrap()),
-            timeout: Some(TEST_TIMEOUT * 2),
+            timeout: Some(ENDLESS_TIMEOUT),
             cancel: Some(cancel.clone()),
             ..Default::default()
         };
-        let read = tokio::spawn({
+        let mut read = tokio::spawn({
             let node = node.clone();
             let options = options.clone();
             async move { node.query_with(ENDLESS.into(), options).await }
         });
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        let begin = Instant::now();
+        tokio::time::timeout(Duration::from_millis(100), &mut read).await.expect_err("endless");
         cancel.cancel();
-        let error = read.await.unwrap().unwrap_err();
+        let error = without_waiting(read).await.unwrap().unwrap_err();
         assert_eq!(
             (error.kind(), error.code().as_str()),
             (ErrorKind::Timeout, "CANCELLED"),
             "{level}"
         );
-        assert!(begin.elapsed() < TEST_TIMEOUT / 2, "{level}: {:?}", begin.elapsed());
         // The state persists.
         let error = node.query_with("SELECT 1".into(), options.clone()).await.unwrap_err();
         assert_eq!(error.code().as_str(), "CANCELLED");
@@ -128,9 +138,8 @@ async fn a_read_is_cancelled_by_its_token_at_every_level() {
     node.close().await.unwrap();
 }
 
-/// For languages that must poll for signals.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_read_on_the_calling_thread_polls_the_check_callback() {
+/// Runs a read until the fifth call of its check callback cancels it. Returns how long it ran.
+async fn cancel_at_the_fifth_check() -> Duration {
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
     node.execute("CREATE TABLE IF NOT EXISTS t(a)", ()).await.unwrap();
@@ -147,10 +156,45 @@ async fn a_read_on_the_calling_thread_polls_the_check_callback() {
     let options = ReadOptions { cancel: Some(cancel), ..local(TEST_TIMEOUT * 2) };
     let begin = Instant::now();
     let error = node.try_query_blocking(&ENDLESS.into(), &options);
+    let took = begin.elapsed();
     assert_eq!(error.unwrap_err().code().as_str(), "CANCELLED");
     assert_eq!(asked.load(Ordering::SeqCst), 5);
-    assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
     node.close().await.unwrap();
+    took
+}
+
+/// For languages that must poll for signals.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_on_the_calling_thread_polls_the_check_callback() {
+    cancel_at_the_fifth_check().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
+async fn the_check_callback_is_polled_at_least_every_second() {
+    let took = cancel_at_the_fifth_check().await;
+    assert!(took < Duration::from_secs(5), "{took:?}");
+}
+
+/// Starts an endless read on a thread of its own, and waits until it runs.
+async fn start_blocking_read(node: &Node) -> JoinHandle<Result<Option<Rows>, Error>> {
+    // It needs an idle connection.
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    node.query("SELECT * FROM t", ()).await.unwrap();
+    let is_running = Arc::new(AtomicBool::new(false));
+    let cancel = Cancel::with_check({
+        let is_running = is_running.clone();
+        move || {
+            is_running.store(true, Ordering::SeqCst);
+            true
+        }
+    });
+    // With an endless timeout, a failed test could not shut its runtime down.
+    let options = ReadOptions { cancel: Some(cancel), ..local(TEST_TIMEOUT * 2) };
+    let node = node.clone();
+    let read = spawn_blocking(move || node.try_query_blocking(&ENDLESS.into(), &options));
+    eventually("the read runs", || async { is_running.load(Ordering::SeqCst).then_some(()) }).await;
+    read
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -158,41 +202,24 @@ async fn closing_a_handle_fails_its_reads_as_closed() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
     let other = open(&dir).await;
-    let ended = Arc::new(AtomicU32::new(0));
+    let blocking = start_blocking_read(&node).await;
     let mut reads = Vec::new();
-    for _ in 0..40 {
+    for _ in 0..200 {
         let node = node.clone();
-        let ended = ended.clone();
-        reads.push(tokio::spawn(async move {
-            let result = node.query_with(ENDLESS.into(), local(TEST_TIMEOUT * 2)).await;
-            ended.fetch_add(1, Ordering::SeqCst);
-            result
-        }));
+        let read = async move { node.query_with(ENDLESS.into(), local(ENDLESS_TIMEOUT)).await };
+        reads.push(tokio::spawn(read));
     }
-    // Include blocking reads on their own threads, which cannot be stopped otherwise.
-    let threads: Vec<_> = (0..2)
-        .map(|_| {
-            let node = node.clone();
-            std::thread::spawn(move || {
-                node.try_query_blocking(&ENDLESS.into(), &local(TEST_TIMEOUT * 2))
-            })
-        })
-        .collect();
     let stream = node.query_stream(NUMBERS.into(), local(TEST_TIMEOUT)).await.unwrap();
     let others = other.query_stream(NUMBERS.into(), local(TEST_TIMEOUT)).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(200)).await;
-    let begin = Instant::now();
-    node.close().await.unwrap();
-    assert!(begin.elapsed() < Duration::from_secs(4), "{:?}", begin.elapsed());
+    until_reads_queue(&node).await;
+    without_waiting(node.close()).await.unwrap();
     for read in reads {
-        assert_eq!(read.await.unwrap().unwrap_err().code().as_str(), "CLOSED");
+        assert_eq!(without_waiting(read).await.unwrap().unwrap_err().code().as_str(), "CLOSED");
     }
-    for thread in threads {
-        match thread.join().unwrap() {
-            Err(error) => assert_eq!(error.code().as_str(), "CLOSED"),
-            // No read permit was available.
-            Ok(rows) => assert!(rows.is_none()),
-        }
+    match without_waiting(blocking).await.unwrap() {
+        Err(error) => assert_eq!(error.code().as_str(), "CLOSED"),
+        // Its caller then tries the asynchronous call, which reports the error.
+        Ok(rows) => assert!(rows.is_none()),
     }
     assert_eq!(stream.next_batch().await.unwrap_err().code().as_str(), "CLOSED");
     // Other handles of the node are unaffected.
@@ -214,10 +241,7 @@ async fn reads_beyond_the_concurrency_limit_are_queued() {
             tokio::spawn(async move { node.query_with(ENDLESS.into(), options).await })
         })
         .collect();
-    let is_refused = || async {
-        node.query_with("SELECT 1".into(), local(Duration::from_millis(50))).await.err()
-    };
-    eventually("a line", is_refused).await;
+    until_reads_queue(&node).await;
     let options = local(Duration::from_millis(200));
     let error = node.query_with("SELECT 1".into(), options).await.unwrap_err();
     assert_eq!((error.kind(), error.code().as_str()), (ErrorKind::Busy, "BUSY_LIMIT"), "{error}");
@@ -338,16 +362,11 @@ async fn a_stream_is_shared_by_threads_closed_from_any_and_a_futures_stream() {
         let rest = tokio::time::timeout(Duration::from_secs(1), stream.next_batch()).await.ok()?;
         let is_whole = first.values() == [[Value::Integer(1)], [Value::Integer(2)]]
             && rest.unwrap().unwrap().len() == 998;
-        is_whole.then(|| Arc::new(stream))
+        is_whole.then_some(stream)
     })
     .await;
-    let waiting = tokio::spawn({
-        let stream = stream.clone();
-        async move { stream.next_batch().await }
-    });
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    stream.close();
-    assert_eq!(waiting.await.unwrap().unwrap_err().code().as_str(), "CANCELLED");
+    let (waiting, ()) = tokio::join!(biased; stream.next_batch(), async { stream.close() });
+    assert_eq!(waiting.unwrap_err().code().as_str(), "CANCELLED");
     assert_eq!(stream.next_batch().await.unwrap_err().code().as_str(), "CANCELLED");
     // Closing discards the remaining rows.
     let stream = node.query_stream(limited(), local(TEST_TIMEOUT)).await.unwrap();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorumlite::{Cancel, ErrorKind, Node, Session, SessionOptions, Value, params};
 
-use crate::support::{Cluster, equal_content};
+use crate::support::{Cluster, ENDLESS_TIMEOUT, equal_content, without_waiting};
 
 async fn standalone() -> (tempfile::TempDir, Node) {
     let dir = tempfile::tempdir().expect("a directory");
@@ -453,7 +453,9 @@ async fn a_write_sees_the_previous_change_count() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn closing_a_session_does_not_wait_for_what_it_reads() {
-    let (_dir, node) = standalone().await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = super::config(dir.path()).timeout(ENDLESS_TIMEOUT);
+    let node = Node::open(config).await.expect("it opens");
     for begin in [None, Some("BEGIN")] {
         let session = node.session(SessionOptions::default()).expect("a session");
         if let Some(begin) = begin {
@@ -463,9 +465,8 @@ async fn closing_a_session_does_not_wait_for_what_it_reads() {
         // One poll is not enough to start it: the transaction's timer may briefly hold the
         // connection.
         assert!(tokio::time::timeout(Duration::from_millis(300), &mut reads).await.is_err());
-        // The read would otherwise run until its ten-second timeout, or forever.
         let both = futures_util::future::join(reads, session.close());
-        let (read, ()) = tokio::time::timeout(Duration::from_secs(5), both).await.expect("closed");
+        let (read, ()) = without_waiting(both).await;
         assert_eq!(read.unwrap_err().code().as_str(), "CANCELLED");
     }
 }

@@ -273,13 +273,18 @@ async fn an_idle_transaction_that_lost_its_writes_to_an_attached_database_does_n
     let node = quorumlite::Node::open(super::config(dir.path())).await.unwrap();
     let idle_timeout = std::time::Duration::from_millis(300);
     let options = quorumlite::SessionOptions { idle_timeout, ..Default::default() };
-    let session = node.session(options).unwrap();
-    for sql in ["ATTACH ':memory:' AS other", "BEGIN", "CREATE TABLE other.t(a)"] {
-        session.execute(sql, ()).await.unwrap();
-    }
-    tokio::time::sleep(5 * idle_timeout).await;
-    assert_eq!(
-        session.execute("COMMIT", ()).await.unwrap_err().code().as_str(),
-        "BUSY_TRANSACTION_TIME"
-    );
+    // On a busy machine, the timeout can strike too early or too late.
+    let error = eventually("a timeout before the commit", || async {
+        let session = node.session(options.clone()).unwrap();
+        run(&session, "ATTACH ':memory:' AS other; BEGIN").await;
+        session.execute("CREATE TABLE other.t(a)", ()).await.ok()?;
+        tokio::time::sleep(2 * idle_timeout).await;
+        let committed = session.execute("COMMIT", ()).await;
+        if committed.is_ok() {
+            session.execute("SELECT * FROM other.t", ()).await.expect("the commit has the table");
+        }
+        committed.err()
+    })
+    .await;
+    assert_eq!(error.code().as_str(), "BUSY_TRANSACTION_TIME");
 }

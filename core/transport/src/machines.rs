@@ -124,9 +124,9 @@ async fn connect_any(mut addresses: VecDeque<SocketAddr>) -> io::Result<socket::
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
+    use std::net::TcpStream;
 
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
 
@@ -155,20 +155,33 @@ mod tests {
         assert!(interleave_families(std::iter::empty()).is_empty());
     }
 
+    /// A listener that ignores new connections, and those that fill its backlog.
+    fn full_listener() -> (TcpListener, Vec<TcpStream>) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(at("127.0.0.1:0")).unwrap();
+        let listener = socket.listen(1).unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut backlog = Vec::new();
+        while let Ok(stream) = TcpStream::connect_timeout(&address, Duration::from_millis(200)) {
+            backlog.push(stream);
+        }
+        (listener, backlog)
+    }
+
     #[tokio::test]
     async fn an_unresponsive_address_does_not_block_the_others() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let good = listener.local_addr().unwrap();
         let closed = at(&quorumlite_base::testing::free_address());
-        let begun = Instant::now();
-        // The first address is reserved for documentation (RFC 5737) and never responds.
-        let all = VecDeque::from([at("192.0.2.1:7001"), closed, good]);
+        let (unresponsive, _backlog) = full_listener();
+        let all = VecDeque::from([unresponsive.local_addr().unwrap(), closed, good]);
         let peer = |stream| match stream {
             socket::Stream::Tcp(stream) => stream.peer_addr().ok(),
             socket::Stream::Simulated(_) => None,
         };
-        assert_eq!(peer(connect_any(all).await.unwrap()), Some(good));
-        assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+        // Linux would give up on the first address only after two minutes.
+        let connected = tokio::time::timeout(Duration::from_secs(60), connect_any(all)).await;
+        assert_eq!(peer(connected.expect("it tries the others").unwrap()), Some(good));
         let refused = connect_any(VecDeque::from([closed])).await.err().unwrap();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
         let machine = format!("a-name.invalid:7001@{good}");

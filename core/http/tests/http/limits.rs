@@ -62,7 +62,7 @@ fn series(rows: u32, column: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn slow_clients_are_disconnected_but_a_quiet_stream_is_not() {
     let server = Server::start().await;
     let events = server.request("GET", "/api/watch?q=SELECT+1").stream().await;

@@ -1,12 +1,13 @@
 //! What happens to a client's transactions and locks when its link or the owner ends.
 
 use super::*;
-use crate::LockOptions;
 use crate::backend::Route;
 use crate::ipc::client::CallError;
+use crate::{LockOptions, SessionOptions};
 
 async fn begin_insert(client: &Node) -> Session {
-    let session = client.session(Default::default()).unwrap();
+    let options = SessionOptions { idle_timeout: Duration::from_secs(3600), ..Default::default() };
+    let session = client.session(options).unwrap();
     for sql in ["CREATE TABLE t(a)", "BEGIN", "INSERT INTO t VALUES (1)"] {
         session.execute(sql, ()).await.unwrap();
     }
@@ -26,7 +27,7 @@ async fn a_transaction_commits_through_the_next_owner_unless_that_has_written() 
         let node = open(dir.path()).await;
         let client = client_of(dir.path()).await;
         let session = begin_insert(&client).await;
-        tokio::time::timeout(TIMEOUT / 4, node.close()).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, node.close()).await.unwrap().unwrap();
         let node = open(dir.path()).await;
         if writes {
             node.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();

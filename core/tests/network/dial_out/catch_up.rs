@@ -117,7 +117,7 @@ async fn a_slow_transfer_loses_its_image_to_writes_and_continues() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
+#[ignore = "timed: waits for real timeouts or measures time"]
 async fn a_stalled_transfer_keeps_neither_the_log_nor_other_replicas_waiting() {
     let site = Site::start(|config| config.max_log_bytes(1 << 20)).await;
     let phone = site.open_replica().await;

@@ -165,7 +165,8 @@ async fn a_replica_leaves_a_member_that_has_no_leader() {
     let cluster = Cluster::start().await;
     let phone = Node::open(replica(cluster.dir.path(), &cluster.addresses[2])).await.unwrap();
     cluster.nodes[0].remove_member("n3", false, None).await.unwrap();
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    let removed = &cluster.nodes[2];
+    eventually("n3 stops serving", || async { removed.status().unwrap().not_serving }).await;
     run(&cluster.nodes[0], "CREATE TABLE t(v)").await;
     equal_content(&[&phone, &cluster.nodes[0]]).await;
     phone.close().await.unwrap();

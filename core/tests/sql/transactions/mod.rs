@@ -276,23 +276,37 @@ async fn replicas_are_equal_after_transactions_with_randomness_time_triggers_and
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn closing_a_node_ends_its_transactions_and_waits_for_none() {
+/// Closes a node that has an idle and a busy transaction, and returns how long that took.
+async fn close_with_transactions() -> Duration {
     let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     let idle = begin(&node);
     write(&idle, "INSERT INTO t VALUES (1)").await;
     let busy = begin(&node);
     let endless =
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
-    let running = tokio::spawn(async move { busy.query(endless, ()).await });
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    let mut running = tokio::spawn(async move { busy.query(endless, ()).await });
+    tokio::time::timeout(Duration::from_millis(100), &mut running).await.expect_err("endless");
     let begun = Instant::now();
     node.close().await.unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
+    let took = begun.elapsed();
     assert_eq!(running.await.unwrap().unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!(idle.query("SELECT 1", ()).await.unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!(idle.commit().await.unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!(node.begin(TransactionOptions::default()).unwrap_err().kind(), ErrorKind::Closed);
+    took
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_a_node_ends_its_transactions() {
+    close_with_transactions().await;
+}
+
+/// The transaction of another process would get 5 s to finish.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "timed: waits for real timeouts or measures time"]
+async fn closing_a_node_waits_for_none_of_its_transactions() {
+    let took = close_with_transactions().await;
+    assert!(took < Duration::from_secs(4), "{took:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

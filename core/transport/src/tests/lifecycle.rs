@@ -1,12 +1,14 @@
 //! Connecting, reconnecting, startup and shutdown.
 
 use std::sync::atomic::AtomicBool;
-use std::time::Instant;
 
 use quorumlite_base::testing::free_address;
 
 use super::super::listener::accept_loop;
 use super::*;
+
+/// A timeout that no test reaches.
+const ENDLESS_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A server whose port no other test takes while it restarts.
 async fn serve_restartable(tls: Option<Arc<Tls>>) -> Server {
@@ -114,12 +116,10 @@ async fn shutdown_is_bounded_when_requests_never_finish() {
     let server = serve(secret("s"), node("n1"), &probe).await;
     let address = server.local_addr().to_string();
     let client = client(secret("s"));
-    let send = client.send(&address, None, Lane::Data, HOLD, Bytes::new(), TEST_TIMEOUT);
+    let send = client.send(&address, None, Lane::Data, HOLD, Bytes::new(), ENDLESS_TIMEOUT);
     let pending = soon("send", send).await.unwrap();
     probe.arrived(1).await;
-    let started = Instant::now();
-    server.shutdown().await;
-    assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
+    soon("the shutdown", server.shutdown()).await;
     assert!(matches!(soon("wait", pending.wait()).await, Err(CallError::Lost(_))));
     // Shutdown is idempotent.
     server.shutdown().await;
@@ -127,14 +127,12 @@ async fn shutdown_is_bounded_when_requests_never_finish() {
 
 #[tokio::test]
 async fn shutdown_of_an_idle_server_and_client_is_immediate() {
-    let server = serve(secret("s"), node("n1"), &probe()).await;
+    let limits = Limits { drain: ENDLESS_TIMEOUT, ..Limits::default() };
+    let server = serve_with(secret("s"), node("n1"), &probe(), limits).await;
     let client = client(secret("s"));
     assert_serves(&client, server.local_addr()).await;
-    let started = Instant::now();
-    client.shutdown().await;
-    server.shutdown().await;
-    // Well below the drain time that a stuck connection would take.
-    assert!(started.elapsed() < Duration::from_millis(1500), "{:?}", started.elapsed());
+    soon("the client's shutdown", client.shutdown()).await;
+    soon("the server's shutdown", server.shutdown()).await;
     let error = not_sent(call(&client, server.local_addr(), ECHO, Bytes::new()).await);
     assert_eq!(error.kind(), ErrorKind::Closed);
 }
