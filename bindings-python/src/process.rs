@@ -131,7 +131,11 @@ impl Process {
     pub(crate) fn start_delivery(&'static self) -> Result<(), Failure> {
         self.delivery.start(move |batch| match CallGuard::begin(self) {
             Ok(_call) => self.calls.with_gil(|py| deliver(py, batch)),
-            Err(_) => batch.into_iter().for_each(Completion::forget),
+            Err(_) => {
+                for completion in batch {
+                    completion.forget();
+                }
+            }
         })
     }
 

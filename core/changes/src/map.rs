@@ -96,44 +96,58 @@ impl TableMap {
         if format != old_format {
             self.forest = Forest::default();
         }
-        let differs = |range: std::ops::Range<usize>| {
-            self.first_page.get(range.clone()) != first_page.get(range)
-        };
-        let has_new_cookie = differs(SCHEMA_COOKIE);
-        let first = differs(HEADER..first_page.len()).then_some(1);
+        let has_new_cookie = self.first_page.get(SCHEMA_COOKIE) != first_page.get(SCHEMA_COOKIE);
+        // Every commit writes the header, so page 1 counts as written only if the rest differs.
+        let has_new_schema_root = self.first_page.get(HEADER..) != first_page.get(HEADER..);
         self.first_page = first_page;
-        let roots = self.forest.detach(written.range(2..).copied().chain(first), shape.page_count);
+        let written = written.range(2..).copied().chain(has_new_schema_root.then_some(1));
+        let subtrees = self.forest.detach(written, shape.page_count);
 
         let mut tables = Vec::new();
         let mut old_schema = None;
         // Page 1 is the root of the schema. If that tree was written, any table's root may have
         // moved, so all trees are linked again. Otherwise only the written subtrees are.
-        if format != old_format || roots.iter().any(|(root, _)| *root == 1) {
-            for root in self.schema.by_root.keys() {
-                self.forest.loosen(*root);
-            }
-            self.forest.walk(&mut File::new(new, format), 1, 1)?;
-            let schema = Schema::read(File::new(new, format), &self.schema)?;
-            let old = &*old_schema.insert(std::mem::replace(&mut self.schema, schema));
-            let root =
-                |table| self.schema.predecessor(table, old).map_or(0, |o| old.objects[o].root);
-            tables.extend(self.schema.by_root.values().map(|table| (*table, root(*table))));
-            let mut file = File::new(new, format);
-            for (table, old_root) in &tables {
-                self.forest.walk(&mut file, self.schema.objects[*table].root, *old_root)?;
-            }
-            tables.retain(|(table, old_root)| {
-                self.schema.objects[*table].root != *old_root || !self.forest.is_kept(*old_root)
-            });
+        if format != old_format || subtrees.iter().any(|(root, _)| *root == 1) {
+            let old = old_schema.insert(self.replace_schema(new)?);
+            tables = self.link_all_tables(new, old)?;
         } else {
             let mut file = File::new(new, format);
-            for (root, top) in roots {
+            for (root, top) in subtrees {
                 self.forest.refill(&mut file, top, top)?;
-                tables.extend(self.schema.by_root.get(&root).map(|table| (*table, top)));
+                if let Some(table) = self.schema.by_root.get(&root) {
+                    tables.push((*table, top));
+                }
             }
         }
         self.forest.finish();
         Ok(Difference { map: self, old_schema, old_format, tables, has_new_cookie, memory: MEMORY })
+    }
+
+    /// Reads the schema of `new`, and returns the previous one, whose trees are now loose.
+    fn replace_schema(&mut self, new: &mut dyn Pages) -> Result<Schema> {
+        for root in self.schema.by_root.keys() {
+            self.forest.loosen(*root);
+        }
+        self.forest.walk(&mut File::new(new, self.format), 1, 1)?;
+        let schema = Schema::read(File::new(new, self.format), &self.schema)?;
+        Ok(std::mem::replace(&mut self.schema, schema))
+    }
+
+    /// Links the tree of every table. Returns the tables that have moved or changed, each with its
+    /// root in `old`, or 0 if it is new.
+    fn link_all_tables(&mut self, new: &mut dyn Pages, old: &Schema) -> Result<Vec<(usize, u32)>> {
+        let mut file = File::new(new, self.format);
+        let mut tables = Vec::new();
+        for &table in self.schema.by_root.values() {
+            let predecessor = self.schema.predecessor(table, old);
+            let old_root = predecessor.map_or(0, |predecessor| old.objects[predecessor].root);
+            self.forest.walk(&mut file, self.schema.objects[table].root, old_root)?;
+            tables.push((table, old_root));
+        }
+        tables.retain(|&(table, old_root)| {
+            self.schema.objects[table].root != old_root || !self.forest.is_kept(old_root)
+        });
+        Ok(tables)
     }
 }
 

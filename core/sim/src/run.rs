@@ -71,7 +71,9 @@ impl Run {
         note!("ALL FAULTS REPAIRED");
         liveness::check();
         nemesis::issue_tokens();
-        world.devices().chain(world.token_devices()).for_each(nemesis::restart_offline);
+        for device in world.devices().chain(world.token_devices()) {
+            nemesis::restart_offline(device);
+        }
         if world.plan.ends_in_blackout {
             nemesis::blackout();
         }

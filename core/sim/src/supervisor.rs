@@ -17,7 +17,9 @@ use crate::{application, kernel, rng};
 /// Supervises all machines forever.
 pub fn run() {
     loop {
-        world().every_machine().for_each(supervise);
+        for machine in world().every_machine() {
+            supervise(machine);
+        }
         std::thread::sleep(POLL_INTERVAL);
     }
 }

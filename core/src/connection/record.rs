@@ -82,7 +82,7 @@ impl Record {
         let timestamp_us = now.as_micros() as i64;
         let seed = env::random::u64().unwrap_or_default();
         let mut digest = Digest::new(&statement.sql);
-        let old_rowid = connection.counters().0;
+        let old_rowid = connection.last_insert_rowid();
         let outcome = with_recorded(timestamp_us, seed, || {
             let mut sink = sink.map(|sink| {
                 |rows: Rows| {
@@ -113,7 +113,7 @@ impl Record {
         // counter that includes those of its triggers.
         if access.writes_main() && !is_local {
             self.has_writes = true;
-            self.may_set_rowid |= result.is_ok() || connection.counters().0 != old_rowid;
+            self.may_set_rowid |= result.is_ok() || connection.last_insert_rowid() != old_rowid;
         }
         self.changes_schema |= access.changes_schema;
         self.needs_connection |= access.uses_temporary

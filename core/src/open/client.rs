@@ -7,7 +7,7 @@ use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{check_import_file, check_same_cluster, wrong_node_id};
 
 use super::instance::Instance;
-use super::takeover::{self, Succession};
+use super::takeover::{self, Eligibility};
 use crate::api::node::Node;
 use crate::backend::Backend;
 use crate::ipc::client::{Attachment, Dialer, Link, RemoteNode};
@@ -19,7 +19,7 @@ pub(super) async fn open(
     config: &Config,
     dialer: Arc<Dialer>,
     link: Link,
-    succession: Succession,
+    eligibility: Eligibility,
     host: Option<LocalNode>,
 ) -> Result<Node> {
     let fence = dialer.fence;
@@ -29,7 +29,7 @@ pub(super) async fn open(
         if node.owned().is_none() {
             compare(config, link.owner()).await?;
         }
-        takeover::spawn(config.clone(), attachment, succession);
+        takeover::spawn(config.clone(), attachment, eligibility);
         node.refresh_status().await
     };
     if let Err(error) = ready.await {

@@ -19,7 +19,7 @@ use quorumlite_base::host::{descriptors, fork};
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{LockFile, canonical};
 use quorumlite_system::Fence;
-use takeover::{POLL_INTERVAL, RELEASE_WAIT, Succession, is_still_held};
+use takeover::{Eligibility, POLL_INTERVAL, RELEASE_WAIT, is_still_held};
 use tokio_util::sync::CancellationToken;
 
 use crate::api::driver::close_obstructing;
@@ -141,11 +141,11 @@ impl Opening {
         let lock_file = LockFile::of(config.dir());
         let forked = FileId::at(config.dir()).ok().and_then(|id| fork::check_may_own(id).err());
         let dialer = Dialer::new(config, forked.is_some(), self.fence)?;
-        let mut succession = match forked {
-            _ if config.client_only => Succession::Barred(not_running(config)),
-            _ if self.fence.is_some() => Succession::Barred(not_supervised(config)),
-            Some(error) => Succession::Barred(error),
-            None => Succession::Eligible,
+        let mut eligibility = match forked {
+            _ if config.client_only => Eligibility::Barred(not_running(config)),
+            _ if self.fence.is_some() => Eligibility::Barred(not_supervised(config)),
+            Some(error) => Eligibility::Barred(error),
+            None => Eligibility::Eligible,
         };
         let mut host = None;
         let mut retry_until = env::now();
@@ -153,11 +153,11 @@ impl Opening {
         let began = env::now();
         let mut deadline = self.deadline;
         loop {
-            match &succession {
-                Succession::Eligible => match self.try_own().await {
+            match &eligibility {
+                Eligibility::Eligible => match self.try_own().await {
                     Ok(Some(local)) if is_test_client(config) && !lock_file.refuses_clients() => {
                         host = Some(local);
-                        succession = Succession::Owner;
+                        eligibility = Eligibility::Owner;
                         deadline = env::now() + config.timeout;
                     }
                     Ok(Some(local)) => return Ok(Node::new(local)),
@@ -166,18 +166,18 @@ impl Opening {
                     Err(e) => return Err(e),
                 },
                 // A supervisor may be about to take the node over.
-                Succession::Barred(_)
+                Eligibility::Barred(_)
                     if self.fence.is_some() && env::since(began) < RELEASE_WAIT => {}
-                Succession::Barred(error) if lock_file.is_free() => return Err(error.clone()),
+                Eligibility::Barred(error) if lock_file.is_free() => return Err(error.clone()),
                 _ => {}
             }
             let connect = dialer.connect(None, deadline);
             let connected = self.abandoned.run_until_cancelled(connect).await;
             if let Some(link) = connected.ok_or_else(Error::closed)?? {
-                if link.is_other_user() && matches!(succession, Succession::Eligible) {
-                    succession = Succession::Barred(other_user());
+                if link.is_other_user() && matches!(eligibility, Eligibility::Eligible) {
+                    eligibility = Eligibility::Barred(other_user());
                 }
-                return client::open(config, dialer, link, succession, host).await;
+                return client::open(config, dialer, link, eligibility, host).await;
             }
             refusals = if lock_file.refuses_clients() { refusals + 1 } else { 0 };
             if refusals >= MAX_REFUSALS || env::now() >= deadline {

@@ -34,7 +34,7 @@ const FAILURE_DELAY: Duration = Duration::from_secs(1);
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether a client may take over.
-pub(super) enum Succession {
+pub(super) enum Eligibility {
     Eligible,
     /// It may not, and reports this error while there is no owner.
     Barred(Error),
@@ -45,16 +45,16 @@ pub(super) enum Succession {
 struct Takeover {
     config: Config,
     attachment: Arc<Attachment>,
-    succession: Succession,
+    eligibility: Eligibility,
     /// Distinguishes the directory from a copy at the same path.
     folder: Option<FileId>,
 }
 
 /// Starts the task, which does not keep the handle open.
-pub(super) fn spawn(config: Config, attachment: Arc<Attachment>, succession: Succession) {
+pub(super) fn spawn(config: Config, attachment: Arc<Attachment>, eligibility: Eligibility) {
     let tracker = attachment.task.clone();
     let folder = FileId::at(config.dir()).ok();
-    env::spawn_tracked(&tracker, Takeover { config, attachment, succession, folder }.run());
+    env::spawn_tracked(&tracker, Takeover { config, attachment, eligibility, folder }.run());
 }
 
 impl Takeover {
@@ -74,7 +74,7 @@ impl Takeover {
     /// Fails only if the handle has closed or its directory is gone.
     async fn reconnect(&mut self, previous: &Owner) -> Result<Link> {
         let attachment = self.attachment.clone();
-        if let Succession::Barred(reason) = &self.succession {
+        if let Eligibility::Barred(reason) = &self.eligibility {
             attachment.set_obstacle(reason);
         }
         let mut ports =
@@ -92,12 +92,12 @@ impl Takeover {
             }
             // An owner never steps back, so an idle shell must not replace a restarting server.
             let is_due = env::now() >= lock_at && (!serves_less || attachment.has_waiters());
-            if matches!(self.succession, Succession::Eligible) && is_due {
+            if matches!(self.eligibility, Eligibility::Eligible) && is_due {
                 match self.try_own(previous, ports).await {
                     Ok(Some(node)) => {
                         tracing::info!(previous = previous.pid, "this process now owns the node");
                         attachment.dialer.promote(node);
-                        self.succession = Succession::Owner;
+                        self.eligibility = Eligibility::Owner;
                     }
                     Ok(None) => retry_until = env::now() + RELEASE_WAIT,
                     Err(_) if attachment.stop.is_cancelled() => {}

@@ -117,7 +117,9 @@ impl Client {
 
     pub(super) fn cancel(&self, id: u64) {
         let call = self.calls.lock().remove(&id);
-        call.iter().for_each(Cancel::cancel);
+        if let Some(call) = call {
+            call.cancel();
+        }
     }
 
     /// Releases all locks that the client may hold. It must no longer rely on any.

@@ -126,8 +126,13 @@ unsafe extern "C" fn connect(
         let api = &*api.cast::<Api>();
         let code = (api.declare_vtab)(db, c"CREATE TABLE x(name, token, position)".as_ptr());
         if code == ffi::SQLITE_OK {
-            let (conditions, savepoints) = Default::default();
-            let new = Table { base: std::mem::zeroed(), api, db, conditions, savepoints };
+            let new = Table {
+                base: std::mem::zeroed(),
+                api,
+                db,
+                conditions: Vec::new(),
+                savepoints: Vec::new(),
+            };
             *table = Box::into_raw(Box::new(new)).cast();
         }
         code

@@ -362,7 +362,7 @@ impl Committer {
         let remote = Request::new(Method::CommitPages, codec::encode(&request()));
         let local = || self.decider.handle(request());
         let decode = |body| codec::decode(body, "the outcome of a commit");
-        router.track_attempts(has_unknown_attempt, deadline, remote, local, decode).await
+        router.on_leader(has_unknown_attempt, deadline, remote, local, decode).await
     }
 
     /// Waits until this node has applied the log up to the leader's answer, if the group may be in

@@ -71,7 +71,9 @@ fn change_indexes(
             for proto::GroupResult { done, error } in &mut group.results {
                 let results = done.iter_mut().flat_map(|done| &mut done.results);
                 let errors = error.iter_mut().flat_map(|error| &mut error.index);
-                results.map(|result| &mut result.index).chain(errors).for_each(&mut *change);
+                for index in results.map(|result| &mut result.index).chain(errors) {
+                    change(index);
+                }
             }
             codec::encode(&group)
         }

@@ -48,11 +48,14 @@ impl MembershipService {
             return self.remove_predecessor(request, index).await;
         }
         let id = &request.node_id;
+        let membership = &self.consensus.membership;
         let mut was_member = false;
-        let mut stored = false;
-        let mut has_waited = false;
+        let mut has_stored_log = false;
+        let mut has_tried_promotion = false;
+        // Each round makes at most one change, and only if the membership is still as it was seen.
+        // The first rounds list the node with its current address, and the later ones set its role.
         loop {
-            let seen = self.consensus.membership.current_membership().await?;
+            let seen = membership.current_membership().await?;
             let present = seen.find(id);
             if present.is_none() && (was_member || request.only_members) {
                 return Err(removed(id));
@@ -71,14 +74,11 @@ impl MembershipService {
                 if is_new
                     && let Some(lost) = self.lost_at(&info.address, Role::Learner, &seen).await
                 {
-                    let change = MemberChange::Remove(lost);
-                    self.consensus.membership.change_members(&seen, vec![change]).await?;
+                    membership.change_members(&seen, vec![MemberChange::Remove(lost)]).await?;
                     continue;
                 }
                 let change = MemberChange::Set(id.clone(), info);
-                if let Some(at) =
-                    self.consensus.membership.change_members(&seen, vec![change]).await?
-                {
+                if let Some(at) = membership.change_members(&seen, vec![change]).await? {
                     index = at;
                     was_member = true;
                 }
@@ -100,9 +100,9 @@ impl MembershipService {
                     vec![joined(false)]
                 }
                 (Role::Voter, Role::Learner) if info.joining => {
-                    if !stored {
-                        self.consensus.membership.wait_until_stored(&seen, id, index).await?;
-                        stored = true;
+                    if !has_stored_log {
+                        membership.wait_until_stored(&seen, id, index).await?;
+                        has_stored_log = true;
                         // Leadership may have changed during the wait.
                         self.consensus.leadership.check_leader()?;
                         continue;
@@ -114,9 +114,9 @@ impl MembershipService {
                         None => vec![joined(false), MemberChange::Promote(id.clone())],
                     }
                 }
-                (Role::Voter, Role::Learner) if info.awaits_vote && !has_waited => {
+                (Role::Voter, Role::Learner) if info.awaits_vote && !has_tried_promotion => {
                     self.promote_waiting().await?;
-                    has_waited = true;
+                    has_tried_promotion = true;
                     continue;
                 }
                 (Role::Learner, Role::Voter) => {
@@ -128,11 +128,11 @@ impl MembershipService {
                 _ if seen.is_joint() => Vec::new(),
                 _ => break,
             };
-            if let Some(at) = self.consensus.membership.change_members(&seen, changes).await? {
+            if let Some(at) = membership.change_members(&seen, changes).await? {
                 index = at;
             }
         }
-        if has_waited {
+        if has_tried_promotion {
             // The promotion may have been made by another request, or by the voter manager.
             index = self.consensus.log_barrier().await?;
         }

@@ -99,26 +99,11 @@ impl Router {
     /// `request`.
     ///
     /// Transient failures are retried until `deadline`, so the request must be idempotent.
-    /// `unknown` means that an earlier attempt may have taken effect.
+    /// `has_unknown_attempt` says that an earlier attempt may have taken effect. The caller sets it
+    /// for attempts of its own, and this sets it for those that it makes.
     pub(crate) async fn on_leader<T, Fut>(
         &self,
-        mut unknown: bool,
-        deadline: Instant,
-        request: Request,
-        local: impl Fn() -> Fut,
-        decode: impl Fn(Bytes) -> Result<T>,
-    ) -> Result<T>
-    where
-        Fut: Future<Output = Result<T>>,
-    {
-        self.track_attempts(&mut unknown, deadline, request, local, decode).await
-    }
-
-    /// As [`Router::on_leader`], and sets `unknown` if an attempt before the last may have taken
-    /// effect.
-    pub(crate) async fn track_attempts<T, Fut>(
-        &self,
-        unknown: &mut bool,
+        has_unknown_attempt: &mut bool,
         deadline: Instant,
         request: Request,
         local: impl Fn() -> Fut,
@@ -129,25 +114,21 @@ impl Router {
     {
         let mut watch = self.consensus.leadership.watch_leader();
         let mut failures = 0;
-        let mut asked = None;
+        let mut last_leader = None;
         let uplink = self.replica.uplink.as_deref().map(|uplink| (uplink, env::now()));
         loop {
-            if let Some(e) = self.replica.stopped() {
-                return Err(if *unknown { stopped_maybe_applied(&e) } else { e });
-            }
-            if let Some(e) = self.replica.removed() {
-                return Err(if *unknown { stopped_maybe_applied(&e) } else { e });
+            if let Some(e) = self.replica.stopped().or_else(|| self.replica.removed()) {
+                return Err(if *has_unknown_attempt { stopped_maybe_applied(&e) } else { e });
             }
             self.replica.check_not_claimed()?;
-            let last;
             let leader = self.consensus.leadership.leader_address();
-            if leader != asked {
+            if leader != last_leader {
                 failures = 0;
-                asked.clone_from(&leader);
+                last_leader.clone_from(&leader);
             }
             let attempt = match (uplink, leader) {
                 (Some((uplink, began)), _) => {
-                    let began = (!*unknown).then_some(began);
+                    let began = (!*has_unknown_attempt).then_some(began);
                     Box::pin(self.send_up(uplink, began, deadline, &request, &decode)).await
                 }
                 (None, Some((id, address))) => {
@@ -165,10 +146,10 @@ impl Router {
                 }
                 (None, None) => Attempt::NotSent(self.replica.no_leader()),
             };
-            match attempt {
+            let last_error = match attempt {
                 // A permanent error now does not mean that earlier attempts had no effect.
                 Attempt::Done(Err(e))
-                    if *unknown
+                    if *has_unknown_attempt
                         && matches!(e.kind(), ErrorKind::Unavailable | ErrorKind::Closed) =>
                 {
                     return Err(stopped_maybe_applied(&e));
@@ -176,21 +157,24 @@ impl Router {
                 // Nor does a rejection before proposal (it has no index). A retry may find the
                 // earlier result.
                 Attempt::Done(Err(e))
-                    if *unknown && is_write(request.method) && e.index().is_none() =>
+                    if *has_unknown_attempt && is_write(request.method) && e.index().is_none() =>
                 {
-                    last = e;
+                    e
                 }
                 Attempt::Done(result) => return result,
-                Attempt::NotSent(e) => last = e,
+                Attempt::NotSent(e) => e,
                 Attempt::Unknown(e) => {
-                    *unknown = true;
-                    last = e;
+                    *has_unknown_attempt = true;
+                    e
                 }
-            }
+            };
             watch.changed(deadline.min(env::now() + BACKOFF.pause(failures))).await;
             // An attempt without time would only replace the cause with a timeout.
             if env::now() >= deadline {
-                return Err(if *unknown { maybe_applied(last.message()) } else { last });
+                if *has_unknown_attempt {
+                    return Err(maybe_applied(last_error.message()));
+                }
+                return Err(last_error);
             }
             failures += 1;
         }
@@ -241,7 +225,7 @@ impl Router {
     {
         let request = Request::new(method, body);
         let decode = |body| codec::decode(body, "the leader's response");
-        self.on_leader(false, deadline, request, local, decode).await
+        self.on_leader(&mut false, deadline, request, local, decode).await
     }
 
     /// Waits for `answer` until `deadline`. Returns `None` if the request should go to a new

@@ -80,7 +80,7 @@ impl Reads {
         let request = Request::new(Method::ReadIndex, codec::encode(&request));
         let local = || self.consensus.reads.read_indexes();
         self.router
-            .on_leader(false, deadline, request, local, |body| {
+            .on_leader(&mut false, deadline, request, local, |body| {
                 let response: proto::ReadIndexResponse = codec::decode(body, "a read index")?;
                 Ok(ReadIndexes {
                     committed: response.index,

@@ -165,7 +165,9 @@ impl Writes {
         let decode =
             |body| codec::results_from_proto(codec::decode(body, "the result of a write")?);
         let router = &self.acknowledger.router;
-        let result = router.on_leader(caller.is_resent(), deadline, remote, local, decode).await;
+        let mut has_unknown_attempt = caller.is_resent();
+        let result =
+            router.on_leader(&mut has_unknown_attempt, deadline, remote, local, decode).await;
         self.replica.memory().read_lease.require(log_index(&result));
         result
     }
@@ -271,7 +273,7 @@ impl Writes {
         let body = codec::encode(&request);
         let remote =
             Request { timeout, run_until: Some(run_until), ..Request::new(Method::Execute, body) };
-        self.acknowledger.router.track_attempts(unknown, deadline, remote, local, decode).await
+        self.acknowledger.router.on_leader(unknown, deadline, remote, local, decode).await
     }
 
     /// Executes the writes of another node.

@@ -62,9 +62,15 @@ impl PageApplier {
         let places = Places::load(dir)?;
         let indexes = LogIndexes { purged, applied: writer.applied().index(), logged };
         let store = Store::open(places, writer.catalog()?, indexes, Box::new(read_entry))?.into();
-        let (waiting, listeners, index): (_, _, Arc<CommitIndex>) = Default::default();
+        let index = Arc::new(CommitIndex::default());
         index.reset(indexes.applied);
-        Ok(PageApplier { store, commit_tasks: TaskGroup::new(), index, waiting, listeners })
+        Ok(PageApplier {
+            store,
+            commit_tasks: TaskGroup::new(),
+            index,
+            waiting: Arc::default(),
+            listeners: Arc::default(),
+        })
     }
 
     /// See [`store::Wals::have_space`].

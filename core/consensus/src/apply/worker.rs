@@ -182,7 +182,9 @@ impl ApplyLoop {
         self.progress.unmeasured_bytes += size_of_all(&entries);
         self.measure_space_if_due();
         self.pages.commit_tasks.help(|| {
-            watches.into_iter().for_each(|(watch, index)| _ = watch.send(index));
+            for (watch, index) in watches {
+                _ = watch.send(index);
+            }
             self.applied.send_replace(self.writer.applied().index());
             answer(entries, results);
         });

@@ -29,7 +29,9 @@ fn process_of(machine: usize) -> Option<Process> {
 /// Stops `machines` at one moment, and lets them start again after `meanwhile`.
 pub fn keep_down(machines: &[usize], cuts_power: bool, meanwhile: impl FnOnce()) {
     kernel::settle();
-    machines.iter().filter_map(|machine| process_of(*machine)).for_each(kernel::pause);
+    for process in machines.iter().filter_map(|machine| process_of(*machine)) {
+        kernel::pause(process);
+    }
     for &machine in machines {
         let loss = cuts_power.then(|| rng::pick(&[Loss::All, Loss::LastWriteTorn, Loss::Random]));
         match loss {

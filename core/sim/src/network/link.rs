@@ -34,18 +34,17 @@ pub struct Link {
 
 impl Link {
     pub(super) fn new(latency: Duration) -> Link {
-        let (lag, delay, busy_until) = Default::default();
         Link {
             latency,
             cuts: 0,
             blocks_outgoing: false,
-            lag,
-            delay,
+            lag: Duration::ZERO,
+            delay: Duration::ZERO,
             drops: None,
             max_packet: None,
             repeats: None,
             rate: None,
-            busy_until,
+            busy_until: Duration::ZERO,
         }
     }
 

@@ -232,9 +232,14 @@ impl Connection {
         !self.in_transaction() && self.cursors.is_empty()
     }
 
-    /// `last_insert_rowid()`, `changes()` and `total_changes()`.
-    pub fn counters(&self) -> (i64, u64, u64) {
-        (self.sqlite.last_insert_rowid(), self.sqlite.changes(), self.sqlite.total_changes())
+    /// The value of SQLite's `last_insert_rowid()`.
+    pub fn last_insert_rowid(&self) -> i64 {
+        self.sqlite.last_insert_rowid()
+    }
+
+    /// The value of SQLite's `changes()`.
+    pub fn changes(&self) -> u64 {
+        self.sqlite.changes()
     }
 
     /// Whether the transaction would fail at its commit, because of a deferred foreign key.

@@ -132,14 +132,13 @@ pub(super) struct LeaseState {
 
 impl LeaseState {
     pub(super) fn new(requested: BootInstant, ttl: Duration) -> LeaseState {
-        let (ended, release_requested, released) = Default::default();
         LeaseState {
             requested: Mutex::new(requested),
             valid_for: ttl * 4 / 5,
             accepts_late_renewals: AtomicBool::new(false),
-            ended,
-            release_requested,
-            released,
+            ended: CancellationToken::new(),
+            release_requested: CancellationToken::new(),
+            released: CancellationToken::new(),
         }
     }
 

@@ -43,7 +43,9 @@ impl Key {
             hash_bytes(&mut hash, b's', sql.as_bytes());
             match params {
                 Params::Positional(values) => {
-                    values.iter().for_each(|value| hash_value(&mut hash, value))
+                    for value in values {
+                        hash_value(&mut hash, value);
+                    }
                 }
                 Params::Named(values) => {
                     // Some languages pass names in random order, with or without their prefix.

@@ -42,8 +42,12 @@ pub(super) struct Store {
 
 impl Store {
     pub(super) fn open(data_dir: &Path) -> Result<Store> {
-        let (pending, rejected) = Default::default();
-        let mut store = Store { data_dir: data_dir.to_owned(), pending, rejected, last: None };
+        let mut store = Store {
+            data_dir: data_dir.to_owned(),
+            pending: BTreeSet::new(),
+            rejected: BTreeSet::new(),
+            last: None,
+        };
         let paths = match files::list(&store.folder()) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
             paths => paths.map_err(failed)?,
