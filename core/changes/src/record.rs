@@ -33,7 +33,7 @@ type Names = (Arc<str>, Arc<[String]>);
 #[derive(Default)]
 pub struct RecordWriter {
     record: Vec<u8>,
-    /// Those of the last header in `record`.
+    /// The names in the last header in `record`.
     names: Option<Names>,
 }
 

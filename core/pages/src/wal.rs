@@ -21,14 +21,14 @@ pub(crate) type Checksum = [u32; 2];
 /// The WAL up to some frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WalState {
-    /// That of the database.
+    /// The page size and page count of the database.
     pub(crate) shape: Shape,
     /// The number of frames.
     pub(crate) frames: u32,
     /// Sets this WAL's frames apart from older ones in the same file.
     pub(crate) salt: [u8; 8],
     pub(crate) is_big_endian: bool,
-    /// That of the last frame, or else of the header.
+    /// The checksum of the last frame, or else of the header.
     pub(crate) checksum: Checksum,
 }
 

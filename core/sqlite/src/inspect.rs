@@ -110,7 +110,7 @@ impl Connection {
 /// The kind of schema that has an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Schema {
-    /// That of a database file.
+    /// The schema of a database file.
     Stored,
     /// The connection's own.
     Temporary,

@@ -10,7 +10,7 @@ const SMALL_DISK: u64 = 256 << 20;
 /// A recent measurement, in bytes. It differs between replicas, so no result may depend on it.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Usage {
-    /// That of the data directory, if it is known.
+    /// The size and free space of the data directory's file system, if they are known.
     pub disk: Option<Space>,
     /// The size of all databases.
     pub size: u64,

@@ -90,7 +90,7 @@ impl DirtyPages {
 
 /// The bytes of a read or write that lie within one page.
 pub(crate) struct Part {
-    /// That of the page.
+    /// The number of the page.
     pub(crate) number: u32,
     /// The offset within the page.
     pub(crate) within: usize,

@@ -67,7 +67,7 @@ struct Socket {
     stream: SyncStream,
     dir: PathBuf,
     reader: FrameReader,
-    /// That of the last request that had one.
+    /// The timeout of the last request that had one.
     timeout: Duration,
 }
 

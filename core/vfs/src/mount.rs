@@ -47,7 +47,7 @@ pub struct Options {
 /// Sends the databases in some places to one node.
 pub struct Mount {
     pub(crate) places: Places,
-    /// Those of a new connection, unless it has the defaults.
+    /// The options of a new connection, unless it has the defaults.
     options: OnceLock<Options>,
     environment: Variables,
     /// The databases outside the places that have been asked for, by path.

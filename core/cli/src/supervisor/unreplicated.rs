@@ -44,7 +44,7 @@ const WAY_OUT: &str = "Start the program with `quorumlite run`. If you did, its 
 pub struct Watcher {
     mount: Arc<Mount>,
     options: Options,
-    /// `None` if the user has reached the limit on those.
+    /// `None` if the user has reached the limit on inotify instances.
     inotify: Option<OwnedFd>,
     folders: BTreeMap<i32, PathBuf>,
     /// How often each file was closed after writing, since the last call without such an event for
@@ -52,7 +52,8 @@ pub struct Watcher {
     closes: BTreeMap<PathBuf, u32>,
     /// The databases about which the user has been told, with the programs.
     reported: BTreeMap<String, BTreeSet<String>>,
-    /// Those of them that the node had not locked, so that the program's writes have succeeded.
+    /// The reported databases that the node had not locked, so that the program's writes have
+    /// succeeded.
     unlocked: BTreeSet<String>,
     /// The markers of the databases that the node itself is opening as such a program would.
     busy: BTreeSet<PathBuf>,

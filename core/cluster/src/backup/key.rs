@@ -24,7 +24,7 @@ struct Voters {
     total: usize,
     same: usize,
     different: Vec<String>,
-    /// Those that have not answered since this node started.
+    /// The voters that have not answered since this node started.
     unknown: Vec<String>,
     /// The other members that have another key. The second of two members does not vote.
     different_learners: Vec<String>,

@@ -21,7 +21,7 @@ pub(super) struct Group {
     pub(super) changes: Vec<Change>,
     pub(super) outcomes: Vec<Outcome>,
     pub(super) fence: Option<Fence>,
-    /// Those of the first commit. A commit with conditions cannot join another.
+    /// The conditions of the first commit. A commit with conditions cannot join another.
     conditions: Vec<Condition>,
     pub(super) receipts: Bytes,
     pub(super) skips_read_leases: bool,

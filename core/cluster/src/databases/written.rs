@@ -54,7 +54,8 @@ struct Note {
 struct Known {
     /// The state up to which the steps go. `None` before the first question.
     state: Option<State>,
-    /// That of `state`. It is made at the first commit, which a reader may never see.
+    /// Which table owns each page at `state`. It is made at the first commit, which a reader may
+    /// never see.
     map: Option<TableMap>,
     /// The steps cover all commits after this log index.
     since: u64,

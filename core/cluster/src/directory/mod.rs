@@ -31,7 +31,7 @@ pub(crate) const DIAL_OUT_MARKER: &str = "quorumlite.dial-out";
 
 const IDENTITY_FILE: &str = "node";
 const FORMAT: &str = "quorumlite 2";
-/// That of Quorumlite 0.2, and its database.
+/// The format line of Quorumlite 0.2, and the path of its database.
 const OLD_FORMAT: (&str, &str) = ("quorumlite 1\n", "state/quorumlite.replica");
 
 /// Whether `path` is the data directory of a node, open or not.

@@ -21,7 +21,7 @@ pub(super) struct Context {
     pub(super) replica: Arc<Replica>,
     pub(super) store: Arc<Store>,
     reads: Arc<Reads>,
-    /// That of work that no connection has asked for.
+    /// The timeout of work that no connection has asked for.
     pub(super) timeout: Duration,
 }
 

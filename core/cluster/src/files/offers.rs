@@ -24,7 +24,7 @@ pub(super) struct Offers {
 
 #[derive(Clone)]
 struct KnownHash {
-    /// That of the file when it was hashed.
+    /// The stamp of the file when it was hashed.
     stamp: String,
     hash: String,
 }

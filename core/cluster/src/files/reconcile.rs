@@ -54,7 +54,7 @@ struct Step {
     difference: Difference,
     file: Examined,
     action: Action,
-    /// That of the command to which the action is credited.
+    /// The fence of the command to which the action is credited.
     fence: Option<Fence>,
     /// The database's problem, unless the file is new.
     problem: Option<Error>,

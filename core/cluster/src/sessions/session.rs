@@ -30,18 +30,19 @@ use crate::write_lock::{Granted, LockRequest, Outcome, Ticket, conflict};
 
 #[derive(Default)]
 pub(super) struct Session {
-    /// Has the name of the database, once the connection has opened one.
+    /// Names the database and keeps its files open, once the connection has opened one.
     user: Option<User>,
     /// The number of a request for the lock that has given up, and keeps its place if it is
     /// repeated.
     place: Option<u64>,
-    /// Until then the lock's requests wait for a leader. Only the first of them has a timeout.
+    /// The time until which requests for the lock wait for a leader. Only the first of them has a
+    /// timeout.
     lock_deadline: Option<Instant>,
     pub(super) lock: Option<Ticket>,
-    /// That of the last pending commit that came with the lock.
+    /// The outcome of the last pending commit that came with the lock.
     predecessor: Option<Outcome>,
-    /// That of the holder's last chunk, which goes into the log while the connection encodes the
-    /// next.
+    /// The outcome of the holder's last chunk, which goes into the log while the connection encodes
+    /// the next.
     chunk: Option<Outcome>,
     /// What this connection has said to be running on this machine.
     runner: Option<Supervise>,

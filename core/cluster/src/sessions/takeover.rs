@@ -40,11 +40,11 @@ pub(super) struct Takeover {
 
 struct Chain {
     database: String,
-    /// That of `commit`.
+    /// The version on which `commit` ran.
     base_version: u64,
     /// The last of the chain, which is the caller's own.
     commit: Commit,
-    /// Has the earlier commits.
+    /// The grant of the write lock, which has the earlier commits.
     grant: Grant,
     /// See `Resume.sent_after`.
     sent_after: Option<u64>,

@@ -30,7 +30,7 @@ pub(crate) struct Acquirer {
 pub(crate) struct LockRequest {
     /// From [`Locks::next_number`]. A request that is repeated with the same one keeps its place.
     pub(crate) number: u64,
-    /// That of the connection, if it is in this process.
+    /// The thread of the connection, if it is in this process.
     pub(crate) thread: Option<ThreadId>,
     pub(crate) is_early: bool,
     /// How long the connection's busy handler waits, in microseconds.

@@ -47,13 +47,13 @@ pub(super) struct Grace {
 
 struct Node {
     node_id: String,
-    /// That of its latest request.
+    /// The sequence number of its latest request.
     sequence: u64,
     expiry: Instant,
     /// The database of each lease, by its ID.
     leases: BTreeMap<u64, String>,
-    /// Those of them that a commit has ended. The node lists each until it has the outcome of that
-    /// commit.
+    /// The IDs of the leases that a commit has ended. The node lists each until it has the outcome
+    /// of that commit.
     ended: BTreeSet<u64>,
 }
 

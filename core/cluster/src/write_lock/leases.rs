@@ -51,7 +51,7 @@ pub(crate) struct LeaseKeeper {
 struct Progress {
     /// The sequence number of the latest request.
     sent: u64,
-    /// That of the latest request whose answer was accepted.
+    /// The sequence number of the latest request whose answer was accepted.
     accepted: u64,
     /// The latest request lists a lease.
     has_leases: bool,

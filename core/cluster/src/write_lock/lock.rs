@@ -40,7 +40,7 @@ pub(super) struct Holder {
     pub(super) since: Instant,
     /// Its number in the shared memory, or 0 if it is not an early lock.
     pub(super) early: u64,
-    /// That of its connection, if that is in this process.
+    /// The thread of its connection, if that is in this process.
     pub(super) thread: Option<ThreadId>,
 }
 

@@ -41,7 +41,7 @@ pub(crate) struct Pending {
     pub(crate) id: u64,
     /// It has nothing for the log, and a read lease may confirm it.
     pub(crate) may_use_read_lease: bool,
-    /// Until then its caller waits.
+    /// The time until which its caller waits.
     pub(crate) deadline: Instant,
     pub(crate) outcome: Outcome,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Pending {
 /// The last commits of another node. See [`super::inherited`].
 pub(super) struct Inherited {
     pub(super) changes: Vec<Change>,
-    /// That of the leader that has appended them.
+    /// The term of the leader that has appended them.
     pub(super) term: u64,
     pub(super) outcome: Outcome,
 }

@@ -21,7 +21,7 @@ const EARLY_COMMIT_WAIT: Duration = Duration::from_secs(1);
 /// Dropping it gives up the place or the lock.
 pub(crate) struct Ticket {
     locks: Arc<Locks>,
-    /// That of the database.
+    /// The name of the database.
     pub(crate) name: String,
     number: u64,
 }
@@ -55,7 +55,7 @@ pub(super) struct Requirement {
 /// What a holder needs to begin its transaction.
 pub(crate) struct Granted {
     pub(crate) grant: Grant,
-    /// That of the last pending commit that has changed pages.
+    /// The outcome of the last pending commit that has changed pages.
     pub(crate) predecessor: Option<Outcome>,
 }
 

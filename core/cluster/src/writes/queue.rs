@@ -80,7 +80,7 @@ pub(super) struct Job {
 /// How a job has ended.
 #[derive(Default)]
 pub(super) struct Answer {
-    /// Those of the first writes.
+    /// The results of the job's first writes.
     pub(super) results: Vec<CommandResult>,
     /// Some of them come from the applied state instead of a commit.
     pub(super) has_lookups: bool,
@@ -125,7 +125,7 @@ pub(super) struct Finished {
 /// The writes that SQLite is running.
 pub(super) struct Running {
     pub(super) items: Vec<Item>,
-    /// That of the current one.
+    /// The position in `items` of the current write.
     pub(super) position: Arc<AtomicUsize>,
     pub(super) thread: ThreadId,
     pub(super) cancel: Cancel,

@@ -236,7 +236,7 @@ impl<'a> Worker<'a> {
     }
 }
 
-/// Those of `items` without a `known` answer, each with the deadline for its run.
+/// The `items` without a `known` answer, each with the deadline for its run.
 fn writes_to_run(items: &[Item], known: &[Option<CommandResult>]) -> Vec<Item> {
     let unanswered = items.iter().zip(known).filter(|(_, answer)| answer.is_none());
     let mut new: Vec<_> = unanswered.map(|(item, _)| item.clone()).collect();

@@ -27,7 +27,7 @@ const READ_BYTES: usize = 256 << 10;
 struct PartialImage<'a> {
     path: &'a Path,
     file: File,
-    /// Those of the pages in the file, from the first on.
+    /// The checksums of the pages in the file, from the first on.
     checksums: Vec<u64>,
 }
 

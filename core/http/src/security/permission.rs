@@ -18,8 +18,8 @@ pub const LEADER_OPS: Permissions = Permissions(1 << 9);
 /// More than the union of the others.
 pub const ALL: Permissions = Permissions(u16::MAX);
 
-/// Those that apply to one database. All others, except [`UI`] and [`READY`], concern the whole
-/// node.
+/// The permissions that apply to one database. All others, except [`UI`] and [`READY`], concern the
+/// whole node.
 pub const ON_DATABASE: Permissions = Permissions(QUERY.0 | EXECUTE.0 | BACKUP.0 | LOAD.0);
 
 impl Permissions {

@@ -62,7 +62,7 @@ pub(super) struct Seen {
 /// The last pause of a database's writers, for a large WAL.
 #[derive(Clone, Copy)]
 pub(super) struct Pause {
-    /// That of the WAL, which gets another one when it is rewound.
+    /// The salt of the WAL, which gets another one when it is rewound.
     pub(super) salt: [u8; 8],
     pub(super) end: Instant,
     /// The size of the WAL in bytes at which the next pause begins. It grows by a factor, so a

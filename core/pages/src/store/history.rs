@@ -18,7 +18,7 @@ const BAD_SECTOR_TIME: Duration = Duration::from_secs(10);
 /// Where the log has a change.
 #[derive(Clone, Copy)]
 pub(super) struct Part {
-    /// That of the entry.
+    /// The log index of the entry.
     pub(super) index: u64,
     /// The number of the change within it.
     pub(super) slot: usize,

@@ -21,7 +21,8 @@ const DESCRIPTORS_PER_DATABASE: u64 = 5;
 const MAX_DESCRIPTORS: u64 = 1 << 17;
 
 pub(super) struct OpenFiles {
-    /// Those that may have a writer, in the order in which they are closed if there are too many.
+    /// The databases that may have a writer, in the order in which they are closed if there are too
+    /// many.
     databases: Mutex<VecDeque<Arc<Database>>>,
     /// How many databases may stay open only to lock other programs out.
     max_locked: usize,

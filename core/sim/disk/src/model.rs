@@ -122,7 +122,7 @@ pub struct Disk {
     files: BTreeMap<FileId, File>,
     /// The names as a process sees them.
     current: BTreeMap<PathBuf, Entry>,
-    /// Those of them that are durable.
+    /// The names that are durable.
     names: BTreeMap<PathBuf, Entry>,
     unsynced_names: Vec<NameChange>,
 }

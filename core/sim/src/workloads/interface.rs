@@ -19,7 +19,7 @@ use crate::trace::note;
 pub struct Interface {
     client: Client,
     kind: Kind,
-    /// That of its reads.
+    /// The consistency level of its reads.
     pub level: Consistency,
 }
 

@@ -37,7 +37,7 @@ const SEARCH_FUNCTIONS: &str = "\
     offsets optimize rtreecheck snippet vec_add vec_bit vec_distance_cosine vec_distance_hamming \
     vec_distance_l1 vec_distance_l2 vec_f32 vec_int8 vec_length vec_normalize \
     vec_quantize_binary vec_quantize_int8 vec_slice vec_sub vec_to_json vec_type vec_version";
-/// Those that this crate and the VFS add.
+/// The functions that this crate and the VFS add.
 const ADDED_FUNCTIONS: &str = "\
     acos acosh asin asinh atan atan2 atanh ceil ceiling cos cosh degrees exp floor ln log log10 \
     log2 median mod percentile percentile_cont percentile_disc pi pow power radians regexp sin \

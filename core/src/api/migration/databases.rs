@@ -147,7 +147,7 @@ type Start = Boxed<'static, Result<Run>>;
 struct Run {
     results: BoxStream<'static, (String, Result<MigrationReport>)>,
     progress: MigrationProgress,
-    /// That of the first database that has failed.
+    /// The error of the first database that has failed.
     error: Option<Error>,
     /// How many of the last databases have failed for a reason that may pass, such as a timeout.
     unavailable: usize,

@@ -15,7 +15,7 @@ use crate::snapshot::Snapshot;
 
 /// What was true when the files were opened.
 pub(super) struct OpenFiles {
-    /// That of the node which has named them.
+    /// The shared memory of the node that has answered the request to open them.
     pub(super) memory: Arc<SharedMemory>,
     epoch: u64,
     database: Option<FileId>,

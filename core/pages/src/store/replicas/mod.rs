@@ -43,7 +43,8 @@ pub struct Replicas {
     kept: Arc<KeptFiles>,
     written: Arc<WrittenFiles>,
     open: OpenFiles,
-    /// Those that may have a problem. The node asks often, and there can be very many others.
+    /// The databases that may have a problem. The node asks often, and there can be very many
+    /// others.
     failed: Mutex<BTreeMap<String, Arc<Database>>>,
 }
 

@@ -22,7 +22,7 @@ use crate::store::history::Commit;
 
 /// The commits that bring a file to a later state.
 struct Plan {
-    /// Those that its position does not include.
+    /// The commits that the file's position does not include.
     commits: Vec<Commit>,
     /// The state after them.
     state: State,

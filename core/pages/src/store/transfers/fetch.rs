@@ -23,7 +23,7 @@ use crate::writer::Writer;
 struct Source<'a, Call> {
     name: &'a str,
     min_index: u64,
-    /// Those of the receiver's pages. The source sends the pages whose checksums differ.
+    /// The checksums of the receiver's pages. The source sends the pages whose checksums differ.
     checksums: Vec<u64>,
     call: Call,
 }
