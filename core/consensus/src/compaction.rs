@@ -1,5 +1,5 @@
-//! [`Compaction`]: the background task that flushes the system database and purges the log. It also tracks
-//! member addresses and stops Raft after a storage failure.
+//! [`Compaction`]: the background task that flushes the system database and purges the log. It also
+//! tracks member addresses and stops Raft after a storage failure.
 //!
 //! The log is purged by size, because entry sizes vary too much for openraft's count-based
 //! policies. A purge never passes the index up to which all databases are synced, or a snapshot

@@ -1,5 +1,5 @@
-//! [`Preallocation`]: zero-fills the next segment's file in the background. That takes as long as hundreds
-//! of syncs and would otherwise stall every write.
+//! [`Preallocation`]: zero-fills the next segment's file in the background. That takes as long as
+//! hundreds of syncs and would otherwise stall every write.
 //!
 //! The file has a temporary name and no data, so recovery removes it after a crash. If
 //! preallocation fails, the writer creates the file itself and reports any error then.

@@ -1,5 +1,5 @@
-//! [`Origin`]: the circumstances in which a node last used a file. After a restart, they tell a power
-//! cut from a killed process, and a missing volume from a deleted file.
+//! [`Origin`]: the circumstances in which a node last used a file. After a restart, they tell a
+//! power cut from a killed process, and a missing volume from a deleted file.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! [`PerDatabase`]: a queue or a limit for each database, so that one database cannot delay the others.
+//! [`PerDatabase`]: a queue or a limit for each database, so that one database cannot delay the
+//! others.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

@@ -1,5 +1,5 @@
-//! [`Prepared`]: a compiled statement. Unlike rusqlite's it does not borrow its connection, so it can
-//! stay open between calls, and keep what is known about it.
+//! [`Prepared`]: a compiled statement. Unlike rusqlite's it does not borrow its connection, so it
+//! can stay open between calls, and keep what is known about it.
 //!
 //! Its connection must be open and used by one thread at a time. All unsafe code here relies on
 //! that.

@@ -1,5 +1,5 @@
-//! [`Step`]: a statement of an optimistic transaction, and what its caller has seen. The commit runs it
-//! again, and fails if that would be different now.
+//! [`Step`]: a statement of an optimistic transaction, and what its caller has seen. The commit
+//! runs it again, and fails if that would be different now.
 
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};

@@ -1,5 +1,5 @@
-//! [`Backend`]: runs a handle's SQL in this process, and sends the rest of its calls to the node, which
-//! may be in another one.
+//! [`Backend`]: runs a handle's SQL in this process, and sends the rest of its calls to the node,
+//! which may be in another one.
 
 mod reads;
 mod writes;

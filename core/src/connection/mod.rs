@@ -1,5 +1,5 @@
-//! [`SharedConnection`]: the SQLite connection behind a session, a transaction or a stream. It is in the
-//! caller's process, whether or not that owns the node.
+//! [`SharedConnection`]: the SQLite connection behind a session, a transaction or a stream. It is
+//! in the caller's process, whether or not that owns the node.
 //!
 //! Each call runs on a thread that may block ([`state`]). A transaction either holds the write lock
 //! and commits its pages, or is optimistic and sends its [`record`] to the leader ([`commit`]).

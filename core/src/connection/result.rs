@@ -1,4 +1,5 @@
-//! [`TransactionResult`]: the result of a statement, and which of its counters the application has read.
+//! [`TransactionResult`]: the result of a statement, and which of its counters the application has
+//! read.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,5 +1,5 @@
-//! [`Spool`]: keeps the rows of a large result in a temporary file, so that its stream does not depend
-//! on the transaction.
+//! [`Spool`]: keeps the rows of a large result in a temporary file, so that its stream does not
+//! depend on the transaction.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};

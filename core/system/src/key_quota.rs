@@ -1,4 +1,5 @@
-//! [`KeyQuota`]: keeps one device from filling the table of idempotency keys, which all writers share.
+//! [`KeyQuota`]: keeps one device from filling the table of idempotency keys, which all writers
+//! share.
 //!
 //! Only the leader consults it, before it appends. So it need not be stored, or be equal on all
 //! replicas.

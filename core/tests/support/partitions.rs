@@ -1,4 +1,5 @@
-//! [`Partitions`]: three nodes in this process, whose traffic a test can hold back by sender and size.
+//! [`Partitions`]: three nodes in this process, whose traffic a test can hold back by sender and
+//! size.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! [`TokenKey`]: pre-authentication tokens, which show knowledge of the secret in the TLS ClientHello.
+//! [`TokenKey`]: pre-authentication tokens, which show knowledge of the secret in the TLS
+//! ClientHello.
 //!
 //! A TLS server only authenticates the client after a key exchange and a signature. A node
 //! therefore sends a random nonce and its HMAC as an ALPN protocol name. Clients without a valid

@@ -1,4 +1,5 @@
-//! [`Token`]: a device's credential, and the certificate authorities by which it recognizes members.
+//! [`Token`]: a device's credential, and the certificate authorities by which it recognizes
+//! members.
 //!
 //! The key is random, so its hash, which every replica has, reveals nothing. No secret of a member
 //! can be derived from a token, except by guessing a weak `secret` from its authority's public key.

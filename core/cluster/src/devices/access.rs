@@ -1,4 +1,5 @@
-//! [`DeviceAccess`]: checks the tokens of the devices that dial this member, for as long as they stay.
+//! [`DeviceAccess`]: checks the tokens of the devices that dial this member, for as long as they
+//! stay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! [`FileFaults`]: what is wrong with this node's copies of the application's databases, for reports.
+//! [`FileFaults`]: what is wrong with this node's copies of the application's databases, for
+//! reports.
 
 use quorumlite_base::error::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
-//! [`FastPath`]: in a cluster of one node, the apply thread writes an entry to the log itself, which
-//! saves waking the log thread. That stays correct if another member joins.
+//! [`FastPath`]: in a cluster of one node, the apply thread writes an entry to the log itself,
+//! which saves waking the log thread. That stays correct if another member joins.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

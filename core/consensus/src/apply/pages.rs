@@ -1,4 +1,5 @@
-//! [`PageApplier`]: passes the entries with pages to the store, before the system database records them.
+//! [`PageApplier`]: passes the entries with pages to the store, before the system database records
+//! them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! [`Absences`]: the members that Raft does not dial, because they have been unreachable for a while.
+//! [`Absences`]: the members that Raft does not dial, because they have been unreachable for a
+//! while.
 //!
 //! Each attempt reads and encodes entries, and each failure costs Raft time in proportion to the
 //! number of members. The status poll still dials an absent member, and a member without a leader

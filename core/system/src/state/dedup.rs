@@ -1,5 +1,5 @@
-//! [`DedupTable`]: the IDs and outcomes of recent requests, so that a retry gets the first result and is
-//! never applied twice.
+//! [`DedupTable`]: the IDs and outcomes of recent requests, so that a retry gets the first result
+//! and is never applied twice.
 //!
 //! The scheme is RIFL (Lee et al., "Implementing Linearizability at Large Scale and Low Latency",
 //! SOSP 2015): a client numbers its requests and acknowledges results, which are then dropped.

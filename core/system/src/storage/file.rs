@@ -1,5 +1,5 @@
-//! [`File`]: the one connection to the SQLite file that has the rows. It uses a rollback journal, so
-//! the file is complete and durable after each transaction.
+//! [`File`]: the one connection to the SQLite file that has the rows. It uses a rollback journal,
+//! so the file is complete and durable after each transaction.
 
 use std::collections::BTreeMap;
 use std::ffi::c_int;
