@@ -1,7 +1,8 @@
 //! Adds the VFS to the system's SQLite before `main` begins, when `LD_PRELOAD` names this library.
 //!
 //! Replacing `sqlite3_open` would miss PHP, which loads its drivers with `RTLD_DEEPBIND`, and every
-//! program that uses `dlsym`. So this changes the library itself, which all of them share.
+//! program that uses `dlsym`. So this registers the VFS in the SQLite library itself, which all of
+//! them share.
 
 use std::ffi::{c_int, c_void};
 use std::path::Path;
@@ -16,13 +17,14 @@ const DT_RUNPATH: usize = 29;
 static CONSTRUCTOR: extern "C" fn() = start;
 
 /// This runs in every process of the application, and most of those use no database. So it reports
-/// no failure: `run` does, if the process then writes.
+/// no failure: `quorumlite run` does, if the process then writes.
 extern "C" fn start() {
     if std::env::var_os(quorumlite_vfs::DIRECTORY_VARIABLE).is_none() {
         return;
     }
-    // A plugin that is loaded later gets the library that is loaded now. With a search path of its
-    // own, the program may expect a newer one.
+    // The empty path stands for the program and the libraries that it has loaded. If they include
+    // no SQLite, this loads the system's, which a plugin that is loaded later then gets too. A
+    // program with a search path of its own is left alone, because it may expect a newer one.
     if !quorumlite_vfs::register_at_start(Path::new("")) && !has_search_path() {
         quorumlite_vfs::register_at_start(Path::new(SYSTEM_SQLITE));
     }

@@ -12,6 +12,11 @@
 //! `workloads`, while the `nemesis` injects faults and `invariants` are checked. `run` executes one
 //! seed in its own process; `campaign` executes many, and `bug_search` does so with injected bugs.
 //!
+//! The `world` is the simulated environment of one run, and its `trace` records what has happened.
+//! The `supervisor` starts and stops the process on each machine, and is unrelated to that of
+//! `quorumlite run`. `hooks` connects the nodes to the network, the trace and the invariants, and
+//! `probes` are invariants that make their own calls to the nodes.
+//!
 //! Layers, lowest first: `kernel`; `trace`, `network` and `plan`; `machine`; `world`; `invariants`;
 //! `hooks` and `workloads`; `probes`; `application`; `supervisor`; `nemesis`; `run`.
 

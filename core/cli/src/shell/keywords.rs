@@ -1,6 +1,7 @@
-//! SQL keywords (<https://www.sqlite.org/lang_keywords.html>).
+//! SQL keywords (<https://www.sqlite.org/lang_keywords.html>), which the shell completes, and
+//! quotes when it prints them as identifiers.
 
-/// In alphabetical order.
+/// The keywords in alphabetical order, separated by single spaces.
 pub const KEYWORDS: &str = "ABORT ACTION ADD AFTER ALL ALTER ALWAYS ANALYZE AND AS ASC ATTACH \
                             AUTOINCREMENT BEFORE BEGIN BETWEEN BY CASCADE CASE CAST CHECK COLLATE \
                             COLUMN COMMIT CONFLICT CONSTRAINT CREATE CROSS CURRENT CURRENT_DATE \

@@ -1,5 +1,8 @@
-//! [`Check`]: verifies that the store can restore what the leader has uploaded. It runs in its own
-//! task, so a long listing or download does not delay the log.
+//! [`Check`]: verifies that the object store can restore what the leader has uploaded. It runs in
+//! its own task, so a long listing or download does not delay the uploads of the log.
+//!
+//! [`quorumlite_archive`] defines timelines, bases, segments and markers. If an object is missing,
+//! the [shipper](super::shipper) **resyncs**: it lists the store again to find where to continue.
 
 use std::time::{Duration, Instant};
 
@@ -13,16 +16,19 @@ use super::service::{Work, task_failed};
 use super::writer::{BackupWriter, clash};
 use quorumlite_archive::{Backups, Name, Point};
 
-/// The time between checks is this many segment intervals, up to the maximum.
+/// The time between checks is this many times that between two uploads of the log, up to
+/// [`MAX_INTERVAL`].
 const SEGMENTS_PER_CHECK: u32 = 60;
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The checks between two resyncs. The first one starts at once.
 #[derive(Default)]
 pub(super) struct Check {
+    /// The task of the current [`check`], and the guard that cancels it.
     running: Option<(JoinHandle<Result<bool>>, CancelOnDrop)>,
     /// The last base when the running check began.
     base: Option<Name>,
+    /// When the last check was found to have finished.
     ended: Option<Instant>,
 }
 
@@ -35,8 +41,8 @@ impl Check {
         }
     }
 
-    /// Starts a check of the backups up to `end` if one is due, without waiting for it. Returns
-    /// false if a finished check calls for a resync.
+    /// Starts a check of the backups up to `end` if one is due, without waiting for it. `base` is
+    /// the last base that was uploaded. Returns false if a finished check calls for a resync.
     ///
     /// # Errors
     /// A finished check found a damaged object.
@@ -70,6 +76,12 @@ impl Check {
     }
 }
 
+/// Verifies the base and the segments that lead to `end`. Returns false if one of them is missing,
+/// or if the timeline has a write that this standalone node lacks.
+///
+/// It also looks at the related timelines, and reports another directory whose backups affect a
+/// restore of this one. For each copy of this directory it writes a **claim**: a marker which says
+/// that the original still runs, so that the copy is not restored in its place.
 async fn check(writer: &BackupWriter, end: Option<Point>) -> Result<bool> {
     let BackupWriter { backups, archive, timeline, .. } = writer;
     let family = archive.family(timeline).await?;

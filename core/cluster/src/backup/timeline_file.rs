@@ -1,4 +1,11 @@
 //! [`TimelineFile`]: records the timeline of a data directory, and reveals that it was copied.
+//!
+//! A **timeline** is one history of backups, with its own folder in the object store (see
+//! [`quorumlite_archive`]). The file names the directory that writes it. If that differs from the
+//! directory in which the file is found, this is a copy, and [`timeline`](super::timeline) decides
+//! whether it needs a timeline of its own.
+//!
+//! The file has one line for each field, in their order. The line for `origin` may be missing.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -13,6 +20,7 @@ use crate::directory::{DataDirectory, hex};
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct TimelineFile {
+    /// The cluster ID in hexadecimal, which is also the name of the cluster's first timeline.
     pub cluster: String,
     /// The [`TimelineFile::identity_of`] the directory that writes the timeline. Empty until the
     /// directory is first opened with backups.

@@ -12,9 +12,14 @@
 //! If a group fails, so do all later commits, because they have built on it. So a commit that the
 //! leader may refuse keeps the write lock, and a caller's deadline ends only its own wait.
 //!
-//! While another node waits for the write lock, a node's time slice should take one round trip. So
-//! the commits of that time slice wait for each other and form one group, which also returns the
-//! lease to the leader.
+//! While another node waits for the write lock, this node keeps its lease on that lock only for a
+//! short **time slice** (`write_lock/lock.rs`). The commits of that time slice wait for each other
+//! and form one group, so that they take one round trip together. That group also returns the lease
+//! to the leader.
+//!
+//! Two special kinds of commit take the same steps. A **chunk** is an early part of a large commit,
+//! and takes effect only with the last part. A [confirmation](super::confirmation) is the commit of
+//! a transaction that has changed no page.
 
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
@@ -60,7 +65,8 @@ pub(crate) struct Committer {
     decider: Arc<Decider>,
     locks: Arc<Locks>,
     leases: Arc<LeaseKeeper>,
-    /// How long a group is pursued for the sake of others than its callers.
+    /// How long after sending a group this node keeps trying to learn its outcome, even if its
+    /// callers have given up. Later commits may depend on it.
     timeout: Duration,
     /// Why this node's last commit has failed, if it has.
     last_error: Mutex<Option<Error>>,
@@ -143,7 +149,8 @@ impl Committer {
         })
     }
 
-    /// Finds out all about `commit` that does not depend on the lock.
+    /// Turns `commit` into a pending commit. This is the part of [`Committer::submit`] that does
+    /// not need the state of the write lock.
     fn prepare(&self, commit: Commit, timeout: Duration) -> Result<Pending> {
         let deadline = env::now() + commit_timeout(&commit, timeout);
         let may_use_read_lease = commit.is_confirmation() && !commit.is_linearizable;
@@ -426,7 +433,8 @@ impl Committer {
 
     /// Gives the callers of `group` their result.
     fn report(&self, group: &Group, result: &Result<u64>) {
-        // A refused condition is the caller's business.
+        // An error with a log index is a refusal, such as that of a condition. It is no fault of
+        // this node, unless the commit has a fence.
         let is_fault = |error: &&Error| error.index().is_none() || group.fence.is_some();
         let fault = result.as_ref().err().filter(is_fault);
         if let Some(error) = fault {

@@ -1,5 +1,11 @@
 //! [`Adopter`]: commits what has happened to a file: its content, its deletion or its new name.
 //!
+//! To **adopt** a file is to commit all of its pages as the content of a database. The
+//! [reconciler](super::reconcile) decides when to do so for a file that has changed. A [`Ticket`]
+//! is the write lock of a database, which the caller holds throughout. A [`Fence`] names the
+//! command of `quorumlite run` that has changed the file, so that the leader refuses the commit if
+//! another has replaced that command.
+//!
 //! A rename sends the pages in chunks, like any adoption, and its last entry both creates the new
 //! name and drops the old one. So no replica has to rename a file in step with its log.
 
@@ -68,6 +74,8 @@ impl Adopter {
         fence: Option<Fence>,
     ) -> Result<()> {
         self.commit_changes(ticket, fence, move |store, name, send| {
+            // A file that replaces a database, even one that was just dropped, must pass SQLite's
+            // integrity check.
             let checks = store.state(name).exists() || store.undo().is_reused(name);
             store.adoption().save_previous(name);
             store.adoption().adopt(name, file, |path| prepare_plain_file(path, checks), send)
@@ -117,6 +125,7 @@ impl Adopter {
         if !is_atomic {
             return self.commit_change(old, fence, drop).await;
         }
+        // The entry has also dropped the old name, so the next holder of that lock must see it.
         let index = self.locks.change(&new.name, |lock| lock.required_index());
         self.locks.change(&old.name, |lock| lock.require(index));
         Ok(())
@@ -133,7 +142,8 @@ impl Adopter {
         self.commit_file(&ticket, file, None).await
     }
 
-    /// Answers a [`Load`] with the log index.
+    /// Creates or replaces a database with the content of the file that `load` names. Returns the
+    /// log index of that commit.
     pub(crate) async fn load(&self, load: Load, deadline: Instant) -> Result<u64> {
         check_name(&load.database)?;
         self.context.refresh(deadline).await?;
@@ -146,7 +156,8 @@ impl Adopter {
         Ok(self.locks.change(&ticket.name, |lock| lock.required_index()))
     }
 
-    /// Runs `work` on a blocking thread, with the name of the database of `ticket`.
+    /// Runs `work` on a blocking thread, with the name of the database of `ticket` and a function
+    /// that commits a change to it.
     async fn commit_changes(
         &self,
         ticket: &Ticket,

@@ -1,4 +1,10 @@
 //! [`History`]: what the log says about one database.
+//!
+//! It has the database's latest [`State`], and where the log has the commits that the file may
+//! still need. `replicas/replay.rs` applies those to the file.
+//!
+//! A [`Change`] is a commit, or a **chunk** of a large commit. Chunks take effect only with the
+//! change that completes their commit, and until then they form an [`Upload`].
 
 use std::time::{Duration, Instant};
 
@@ -11,6 +17,7 @@ use crate::proto::{Change, State};
 
 /// The log keeps the chunks of an unfinished commit for this long after the last one.
 const UPLOAD_TIME: Duration = Duration::from_secs(120);
+/// One check adds at most this much to an upload's idle time, however long ago the last one was.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// A disk fault that lasts this long is taken for a bad sector.
 const BAD_SECTOR_TIME: Duration = Duration::from_secs(10);
@@ -27,11 +34,12 @@ pub(super) struct Part {
 #[derive(Default)]
 pub(super) struct History {
     pub(super) state: State,
-    /// The commits that the file may lack after a power cut, oldest first. They stay while it has
-    /// a problem, however many come: all members may have one, while a device goes on committing.
+    /// The commits that the file may lack after a power cut, oldest first. While the file has a
+    /// problem they all stay, however many come. The files of all members may have a problem while
+    /// a device goes on committing, and then only the log has those commits.
     pub(super) unsynced: Vec<Commit>,
     upload: Option<Upload>,
-    /// Why the file is not in `state`.
+    /// Why the file is not in `state`, and so cannot be read.
     pub(super) problem: Option<Error>,
     /// Since when every attempt has ended in a [disk fault](is_disk_fault).
     disk_fault_since: Option<Instant>,
@@ -43,7 +51,7 @@ pub(super) struct History {
 
 #[derive(Clone)]
 pub(super) struct Commit {
-    /// The state on which it ran, with an index just below its own.
+    /// The state on which the commit ran. Its index is the one before the commit's own.
     pub(super) base: Position,
     pub(super) state: State,
     /// Where the log has its deltas. Empty if this node does not have all of them.
@@ -61,6 +69,7 @@ struct Upload {
     /// The number of pages in them.
     pages: u64,
     first_index: u64,
+    /// When the last chunk came.
     extended: Instant,
     /// When it was last checked for expiry.
     checked: Instant,
@@ -110,8 +119,8 @@ impl History {
         state.is_independent() && base.version != 0
     }
 
-    /// Goes to `state` without its commits, and returns whether that is a change. The file is known
-    /// to be durable up to the log index `synced`.
+    /// Goes to `state` without the commits that lead there, as after a snapshot, and returns
+    /// whether that is a change. The file is known to be durable up to the log index `synced`.
     pub(super) fn skip_to(&mut self, state: State, synced: u64) -> bool {
         let before = self.state;
         if state == before {

@@ -1,5 +1,12 @@
-//! [`File`]: the one connection to the SQLite file that has the rows. It uses a rollback journal,
-//! so the file is complete and durable after each transaction.
+//! [`File`]: the one connection to the SQLite file of the system database. It uses a rollback
+//! journal, so the file is complete and durable after each transaction.
+//!
+//! The file has a single SQL table of keys and values, whose rows are the system database's state.
+//! The first byte of a key says to which [`Table`](super::rows::Table) the row belongs.
+//!
+//! **Garbage** is a range of rows that are no longer used, such as the acknowledged records of a
+//! feed. It can be too large to delete at once, so one row records the range, and each transaction
+//! deletes a part of it.
 
 use std::collections::BTreeMap;
 use std::ffi::c_int;
@@ -24,8 +31,8 @@ const NAME: &str = "quorumlite.system";
 /// SQLite's `MAX_PATHNAME`, less what it adds for the name of the journal.
 const MAX_PATH_BYTES: usize = 512 - 8;
 
-/// The first byte of the rows that name a range of garbage. The rest is its start, and the value
-/// its end.
+/// The first byte of the key of a row that records a range of garbage. The rest of the key is the
+/// start of the range, and the value is its end.
 pub(super) const GARBAGE: u8 = b'~';
 /// One transaction deletes about this many bytes of garbage, since its journal needs as many.
 const SWEEP_BYTES: i64 = 2 << 20;
@@ -64,8 +71,8 @@ pub(crate) fn replace(path: &Path, new: &Path) -> Result<()> {
 }
 
 /// Makes the present state of the closed file at `path` durable. A killed process may have
-/// committed by truncating the journal, or renamed an image, without the sync that follows. A power
-/// cut would then undo a state up to which the log has been purged.
+/// committed by truncating the journal, or moved a snapshot's system database into place, without
+/// the sync that follows. A power cut would then undo a state up to which the log has been purged.
 pub(crate) fn sync_after_crash(path: &Path) -> Result<()> {
     let journal = journal_of(path);
     if journal.exists() {
@@ -118,8 +125,8 @@ impl File {
         })
     }
 
-    /// SQLite does not reveal its descriptor, but that of another file will hardly report the same
-    /// size.
+    /// Fails if SQLite's descriptor no longer refers to the file. SQLite does not reveal the
+    /// descriptor, so this compares the size that it reports with that of the file at the path.
     fn check_descriptor(&self) -> io::Result<()> {
         let mut file = null_mut::<ffi::sqlite3_file>();
         let mut size = -1;
