@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use quorumlite_archive::{Backups, Name, Point};
 use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
@@ -14,18 +15,24 @@ use tracing::Instrument;
 
 use super::service::{Work, task_failed};
 use super::writer::{BackupWriter, clash};
-use quorumlite_archive::{Backups, Name, Point};
 
 /// The time between checks is this many times that between two uploads of the log, up to
 /// [`MAX_INTERVAL`].
 const SEGMENTS_PER_CHECK: u32 = 60;
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
+/// What the shipper must do after a check.
+pub(super) enum Verdict {
+    Continue,
+    /// The store is not as the shipper believes.
+    Resync,
+}
+
 /// The checks between two resyncs. The first one starts at once.
 #[derive(Default)]
 pub(super) struct Check {
     /// The task of the current [`check`], and the guard that cancels it.
-    running: Option<(JoinHandle<Result<bool>>, CancelOnDrop)>,
+    running: Option<(JoinHandle<Result<Verdict>>, CancelOnDrop)>,
     /// The last base when the running check began.
     base: Option<Name>,
     /// When the last check was found to have finished.
@@ -42,7 +49,7 @@ impl Check {
     }
 
     /// Starts a check of the backups up to `end` if one is due, without waiting for it. `base` is
-    /// the last base that was uploaded. Returns false if a finished check calls for a resync.
+    /// the last base that was uploaded.
     ///
     /// # Errors
     /// A finished check found a damaged object.
@@ -51,7 +58,7 @@ impl Check {
         writer: &BackupWriter,
         base: Option<&Name>,
         end: Option<Point>,
-    ) -> Result<bool> {
+    ) -> Result<Verdict> {
         let backups = &writer.backups;
         if let Some((task, _cancel)) = self.running.take_if(|(task, _)| task.is_finished()) {
             self.ended = Some(env::now());
@@ -72,22 +79,22 @@ impl Check {
                 Some((env::spawn_tracked(&backups.tasks, task.in_current_span()), on_drop));
             self.base = base.cloned();
         }
-        Ok(true)
+        Ok(Verdict::Continue)
     }
 }
 
-/// Verifies the base and the segments that lead to `end`. Returns false if one of them is missing,
-/// or if the timeline has a write that this standalone node lacks.
+/// Verifies the base and the segments that lead to `end`. Calls for a resync if one of them is
+/// missing, or if the timeline has a write that this standalone node lacks.
 ///
 /// It also looks at the related timelines, and reports another directory whose backups affect a
 /// restore of this one. For each copy of this directory it writes a **claim**: a marker which says
 /// that the original still runs, so that the copy is not restored in its place.
-async fn check(writer: &BackupWriter, end: Option<Point>) -> Result<bool> {
+async fn check(writer: &BackupWriter, end: Option<Point>) -> Result<Verdict> {
     let BackupWriter { backups, archive, timeline, .. } = writer;
     let family = archive.family(timeline).await?;
     let own = family.only(timeline);
     if backups.is_standalone() && writer.last_shared_write(&own).await?.is_none() {
-        return Ok(false);
+        return Ok(Verdict::Resync);
     }
     for claim in family.missing_claims(timeline) {
         archive.write_marker(&claim).await?;
@@ -95,10 +102,10 @@ async fn check(writer: &BackupWriter, end: Option<Point>) -> Result<bool> {
     let id = timeline.clone();
     let problem = backups.run_blocking(move || Ok(family.clash(&id))).await?;
     backups.report(Work::Check, problem.map(clash));
-    let Some(end) = end else { return Ok(true) };
+    let Some(end) = end else { return Ok(Verdict::Continue) };
     let chain = own.chain_to(end);
     if chain.is_empty() {
-        return Ok(false);
+        return Ok(Verdict::Resync);
     }
-    archive.verify(chain).await.map(|()| true)
+    archive.verify(chain).await.map(|()| Verdict::Continue)
 }

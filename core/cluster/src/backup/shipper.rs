@@ -15,7 +15,7 @@ use quorumlite_base::events::{Event, EventKind};
 use tokio::task::JoinHandle;
 use tracing::Instrument;
 
-use super::check::Check;
+use super::check::{Check, Verdict};
 use super::service::{BackupService, Destination, Retries, Work, task_failed};
 use super::writer::BackupWriter;
 use quorumlite_archive::{Archive, Backups, Kind, Name, Point};
@@ -35,7 +35,7 @@ struct Upload {
 
 /// The state of the backup task.
 pub(super) struct Shipper {
-    leader: BackupWriter,
+    writer: BackupWriter,
     /// The end of the archived log, if this node can continue from it.
     tip: Option<Point>,
     /// Whether a base that leads there is in the store.
@@ -58,7 +58,7 @@ impl Shipper {
         opened_at: u64,
     ) -> Shipper {
         Shipper {
-            leader: BackupWriter {
+            writer: BackupWriter {
                 timeline: backups.timeline(),
                 backups,
                 archive,
@@ -80,7 +80,7 @@ impl Shipper {
 
     /// Runs until the node stops.
     pub(super) async fn run(mut self) {
-        let backups = self.leader.backups.clone();
+        let backups = self.writer.backups.clone();
         // Check only for failure: a closing node still makes a final upload.
         while backups.consensus.failure().is_none() {
             let is_last = backups.closing.ended();
@@ -111,7 +111,7 @@ impl Shipper {
         }
         if backups.consensus.failure().is_none() && !backups.is_standalone() {
             let is_recent = self.has_base && env::since(self.last_led) < TIP_LIFETIME;
-            let flushed = self.leader.flush(self.tip.filter(|_| is_recent));
+            let flushed = self.writer.flush(self.tip.filter(|_| is_recent));
             if let Err(error) = backups.cancel.unless(flushed).await {
                 tracing::warn!(%error, "the node closed before it could back up its last writes");
             }
@@ -120,8 +120,8 @@ impl Shipper {
 
     /// Uploads until a resync is needed. Returns true if the node is closing.
     async fn lead(&mut self) -> Result<bool> {
-        let backups = self.leader.backups.clone();
-        let options = self.leader.options.clone();
+        let backups = self.writer.backups.clone();
+        let options = self.writer.options.clone();
         backups.note_unarchived().await?;
         // A resync needs a quorum, which a closing cluster may have lost.
         let is_standalone = backups.is_standalone();
@@ -144,10 +144,10 @@ impl Shipper {
         let mut check = Check::default();
         let pause = if options.is_continuous() { options.continuous } else { POLL_INTERVAL };
         let pause = pause.min(options.interval).min(POLL_INTERVAL);
-        while self.leader.is_current() {
+        while self.writer.is_current() {
             self.last_led = env::now();
             backups.note_unarchived().await?;
-            self.leader.check_sound()?;
+            self.writer.check_sound()?;
             let is_last = backups.closing.ended();
             if self.upload.is_none() && env::now() >= self.bases.until && self.is_due().await? {
                 self.begin_base().await?;
@@ -171,15 +171,15 @@ impl Shipper {
                 self.end_base().await;
             }
             // Members share the cluster's folder.
-            if self.leader.timeline != backups.replica.identity.cluster_hex()
+            if self.writer.timeline != backups.replica.identity.cluster_hex()
                 && !backups.is_standalone()
             {
                 break;
             }
             if self.upload.is_none() {
-                match check.poll(&self.leader, self.base.as_ref(), self.restorable()).await {
-                    Ok(true) => {}
-                    Ok(false) => break,
+                match check.poll(&self.writer, self.base.as_ref(), self.restorable()).await {
+                    Ok(Verdict::Continue) => {}
+                    Ok(Verdict::Resync) => break,
                     Err(damage) => self.start_over(damage),
                 }
             }
@@ -189,7 +189,7 @@ impl Shipper {
 
     /// The point up to which this node believes that the store can restore.
     fn restorable(&self) -> Option<Point> {
-        if self.leader.options.is_continuous() {
+        if self.writer.options.is_continuous() {
             self.tip.filter(|_| self.has_base)
         } else {
             self.base.as_ref().map(|base| base.to)
@@ -201,8 +201,8 @@ impl Shipper {
         self.tip = None;
         self.base = None;
         self.has_base = false;
-        self.leader.backups.reaches(0);
-        self.leader
+        self.writer.backups.reaches(0);
+        self.writer
             .backups
             .report(Work::Base, Some(problem.context("a new full backup will be made")));
     }
@@ -212,23 +212,23 @@ impl Shipper {
             env::sleep(time).await;
             Ok(())
         };
-        _ = self.leader.backups.closing.unless(sleep).await;
+        _ = self.writer.backups.closing.unless(sleep).await;
     }
 
     /// Returns false for a copied directory that has nothing of its own to upload.
     async fn resync(&mut self) -> Result<bool> {
-        let BackupWriter { backups, archive, options, .. } = self.leader.clone();
+        let BackupWriter { backups, archive, options, .. } = self.writer.clone();
         if options.is_continuous() {
             backups.consensus.export.keep_log_from(Some(0));
         }
-        let before = (self.leader.term, self.leader.timeline.clone());
-        self.leader.check_sound()?;
-        let mut leader =
-            BackupWriter { term: backups.consensus.leadership.term(), ..self.leader.clone() };
-        let Some(catalog) = leader.enter_timeline(self.opened_at).await? else { return Ok(false) };
-        self.leader = BackupWriter { epoch: catalog.next_epoch(), ..leader };
+        let before = (self.writer.term, self.writer.timeline.clone());
+        self.writer.check_sound()?;
+        let mut writer =
+            BackupWriter { term: backups.consensus.leadership.term(), ..self.writer.clone() };
+        let Some(catalog) = writer.enter_timeline(self.opened_at).await? else { return Ok(false) };
+        self.writer = BackupWriter { epoch: catalog.next_epoch(), ..writer };
         // Another leader may have pruned what this node uploaded.
-        if before != (self.leader.term, self.leader.timeline.clone()) {
+        if before != (self.writer.term, self.writer.timeline.clone()) {
             self.base = None;
             self.has_base = false;
         }
@@ -246,7 +246,7 @@ impl Shipper {
         {
             let end = last.name.to;
             backups.progress.lock().base_time = first.name.made().unwrap_or(0);
-            let is_ours = self.tip == Some(end) || self.leader.point(end.index).await? == Some(end);
+            let is_ours = self.tip == Some(end) || self.writer.point(end.index).await? == Some(end);
             if is_ours {
                 backups.reaches(end.index);
             }
@@ -260,7 +260,7 @@ impl Shipper {
     }
 
     async fn is_due(&self) -> Result<bool> {
-        let BackupWriter { backups, options, .. } = &self.leader;
+        let BackupWriter { backups, options, .. } = &self.writer;
         let Some(base) = &self.base else { return Ok(true) };
         // The absolute difference also handles a base dated in the future.
         let age = Duration::from_micros(backups.now().abs_diff(base.made().unwrap_or(0)));
@@ -271,7 +271,7 @@ impl Shipper {
         let now = match self.tip {
             Some(tip) => Some(tip),
             None if applied == base.to.index => Some(base.to),
-            None => self.leader.point(applied).await?,
+            None => self.writer.point(applied).await?,
         };
         // Elections and membership changes alter nothing that is restored.
         match now {
@@ -286,9 +286,9 @@ impl Shipper {
     /// Sends the log up to `last`, which is applied.
     async fn ship(&mut self, last: u64) -> Result<()> {
         while let Some(from) = self.tip.filter(|tip| tip.index < last) {
-            let (to, entries) = self.leader.read_segment(from, last).await?;
+            let (to, entries) = self.writer.read_segment(from, last).await?;
             // A follower that received a snapshot may have uncommitted entries in its log.
-            if !self.leader.is_current() {
+            if !self.writer.is_current() {
                 return Ok(());
             }
             if entries.is_empty() {
@@ -303,8 +303,8 @@ impl Shipper {
             }
             // A later build may not support the entries of an earlier feature version.
             let needs_base = entries.iter().any(|entry| entry.sets_version());
-            let BackupWriter { backups, archive, options, .. } = &self.leader;
-            let name = self.leader.name(Kind::Segment { from, is_early: !self.has_base }, to);
+            let BackupWriter { backups, archive, options, .. } = &self.writer;
+            let name = self.writer.name(Kind::Segment { from, is_early: !self.has_base }, to);
             archive.write_segment(&name, entries, options).await?;
             self.tip = Some(to);
             self.base.take_if(|_| needs_base);
@@ -318,15 +318,15 @@ impl Shipper {
 
     /// Copies the database, ends a segment at the copy's index, and starts the upload.
     async fn begin_base(&mut self) -> Result<()> {
-        let backups = self.leader.backups.clone();
+        let backups = self.writer.backups.clone();
         let cancel = Cancel::child([&backups.cancel]);
-        if self.leader.options.is_continuous() && self.tip.is_none() {
+        if self.writer.options.is_continuous() && self.tip.is_none() {
             backups
                 .consensus
                 .export
                 .keep_log_from(Some(backups.consensus.system_database().applied_index()));
         }
-        let (copy, index) = match self.leader.copy(&cancel).await {
+        let (copy, index) = match self.writer.copy(&cancel).await {
             Ok(copied) => copied,
             Err(e) => {
                 self.bases.failed(&backups, &e);
@@ -340,18 +340,18 @@ impl Shipper {
             None => {
                 // If the log is purged, use a random point that no segment leads to.
                 let unknown = Point { index, mark: random_u64()?, time: made };
-                let to = self.leader.point(index).await?.unwrap_or(unknown);
-                self.tip = self.leader.options.is_continuous().then_some(to);
+                let to = self.writer.point(index).await?.unwrap_or(unknown);
+                self.tip = self.writer.options.is_continuous().then_some(to);
                 self.has_base = false;
                 to
             }
         };
-        let name = self.leader.name(Kind::Base { made }, to);
-        let leader = self.leader.clone();
+        let name = self.writer.name(Kind::Base { made }, to);
+        let writer = self.writer.clone();
         let base = name.clone();
         let ends = cancel.clone();
         // A deposed leader must not overwrite a newer base.
-        let upload = async move { leader.upload(&base, copy, &ends, leader.confirm()).await };
+        let upload = async move { writer.upload(&base, copy, &ends, writer.confirm()).await };
         let task = env::spawn_tracked(&backups.tasks, upload.in_current_span());
         self.base = Some(name.clone());
         self.upload = Some(Upload { name, cancel, task });
@@ -363,7 +363,7 @@ impl Shipper {
         let Some(upload) = &mut self.upload else { return };
         let uploaded = (&mut upload.task).await.unwrap_or_else(|_| Err(task_failed()));
         let name = upload.name.clone();
-        let backups = self.leader.backups.clone();
+        let backups = self.writer.backups.clone();
         self.upload = None;
         if let Err(e) = uploaded {
             self.base = None;
@@ -380,7 +380,7 @@ impl Shipper {
                 .about(backups.replica.node_id())
                 .at(name.to.index),
         );
-        match self.leader.prune().await {
+        match self.writer.prune().await {
             Ok(()) => self.bases.succeeded(&backups),
             Err(e) => self.bases.failed(&backups, &e),
         }

@@ -86,6 +86,9 @@ impl TimelineFile {
 impl fmt::Display for TimelineFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\n{}", self.cluster, self.writer)?;
-        self.origin.iter().try_for_each(|origin| writeln!(f, "{origin}"))
+        if let Some(origin) = &self.origin {
+            writeln!(f, "{origin}")?;
+        }
+        Ok(())
     }
 }

@@ -21,6 +21,8 @@ mod size_limits;
 
 use std::time::Duration;
 
+use quorumlite_pages::store::CHUNK_RETENTION;
+
 pub(crate) use self::committer::{Committer, commit_timeout};
 pub(crate) use self::confirmation::not_confirmed;
 pub(crate) use self::decider::Decider;
@@ -28,4 +30,4 @@ pub use self::receipts::{load_receipt, transaction_receipt};
 pub(crate) use self::size_limits::check_space;
 
 /// A commit is refused if its last chunk is older. The replicas keep chunks for twice as long.
-const UPLOAD_TIME: Duration = Duration::from_secs(60);
+const UPLOAD_TIME: Duration = Duration::from_secs(CHUNK_RETENTION.as_secs() / 2);

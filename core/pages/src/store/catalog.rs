@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use quorumlite_base::sync::Mutex;
 
 use super::database::Database;
-use super::history::Part;
+use super::history::LogLocation;
 use super::status::Status;
 use crate::names;
 use crate::proto::{Change, State};
@@ -105,7 +105,7 @@ impl Catalog {
         let database = self.database(&first.database);
         let mut history = database.history.lock();
         for (slot, change) in changes.iter().enumerate() {
-            let replaces_database = history.record(Part { index, slot }, change);
+            let replaces_database = history.record(LogLocation { index, slot }, change);
             if replaces_database {
                 status.memory().next_epoch();
             }

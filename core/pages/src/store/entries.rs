@@ -12,7 +12,7 @@ use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
 
 use super::errors::missed_commits;
-use super::history::{Commit, History, Part};
+use super::history::{Commit, History, LogLocation};
 use crate::delta::Delta;
 use crate::error::Error;
 use crate::files::{Paths, remove};
@@ -182,7 +182,7 @@ impl Entries {
                 let continues_file = change.base_checksum == checksum;
                 let is_first = (begins_database || continues_file) && change.chunks == 0;
                 // The deltas are read again when they are written, so that they need no memory.
-                found.push((Part { index, slot }, Change { delta: Bytes::new(), ..change }));
+                found.push((LogLocation { index, slot }, Change { delta: Bytes::new(), ..change }));
                 if is_first {
                     break 'entries;
                 }
@@ -209,7 +209,7 @@ impl Entries {
 }
 
 impl PartReader<'_> {
-    fn read(&mut self, part: Part) -> Result<&Change> {
+    fn read(&mut self, part: LogLocation) -> Result<&Change> {
         Ok(self.entry(part.index)?.get(part.slot).ok_or(Error::Malformed)?)
     }
 

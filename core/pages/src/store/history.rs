@@ -16,7 +16,7 @@ use crate::page::Position;
 use crate::proto::{Change, State};
 
 /// The log keeps the chunks of an unfinished commit for this long after the last one.
-const UPLOAD_TIME: Duration = Duration::from_secs(120);
+pub const CHUNK_RETENTION: Duration = Duration::from_secs(120);
 /// One check adds at most this much to an upload's idle time, however long ago the last one was.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// A disk fault that lasts this long is taken for a bad sector.
@@ -24,7 +24,7 @@ const BAD_SECTOR_TIME: Duration = Duration::from_secs(10);
 
 /// Where the log has a change.
 #[derive(Clone, Copy)]
-pub(super) struct Part {
+pub(super) struct LogLocation {
     /// The log index of the entry.
     pub(super) index: u64,
     /// The number of the change within it.
@@ -55,7 +55,7 @@ pub(super) struct Commit {
     pub(super) base: Position,
     pub(super) state: State,
     /// Where the log has its deltas. Empty if this node does not have all of them.
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<LogLocation>,
     /// See [`Change::discards_data`].
     pub(super) discards_data: bool,
     /// The first of its entries that this node has. Another node may have only the earlier ones.
@@ -65,7 +65,7 @@ pub(super) struct Commit {
 /// The chunks of a commit that has not come yet.
 struct Upload {
     version: u64,
-    parts: Vec<Part>,
+    parts: Vec<LogLocation>,
     /// The number of pages in them.
     pages: u64,
     first_index: u64,
@@ -81,7 +81,7 @@ struct Upload {
 
 impl History {
     /// Adds the next change. Returns whether it replaces or drops an existing database.
-    pub(super) fn record(&mut self, part: Part, change: &Change) -> bool {
+    pub(super) fn record(&mut self, part: LogLocation, change: &Change) -> bool {
         let state = State { index: part.index, ..change.result() };
         // Any change of another commit ends an upload.
         let upload = self.upload.take().filter(|upload| upload.version == state.version);
@@ -187,7 +187,7 @@ impl History {
     }
 
     /// Where the log has the chunks of the commit `version`.
-    pub(super) fn chunk_parts(&self, version: u64) -> Vec<Part> {
+    pub(super) fn chunk_parts(&self, version: u64) -> Vec<LogLocation> {
         self.upload_of(version).map(|upload| upload.parts.clone()).unwrap_or_default()
     }
 
@@ -205,7 +205,7 @@ impl History {
         }
         upload.checked = env::now();
         upload.checked_index = applied;
-        if upload.idle >= UPLOAD_TIME {
+        if upload.idle >= CHUNK_RETENTION {
             self.upload = None;
         }
     }
@@ -248,7 +248,7 @@ mod tests {
                 ..State::default()
             };
             let change = Change { state: Some(state), base_version: index, ..Change::default() };
-            history.record(Part { index, slot: 0 }, &change);
+            history.record(LogLocation { index, slot: 0 }, &change);
         }
         assert_eq!(history.first_needed(), Some(1));
         assert_eq!(history.unsynced.len(), 100);
@@ -261,11 +261,11 @@ mod tests {
         let last = Change { state, base_version: 1, chunks: 4, ..Change::default() };
         let mut history = History::default();
         history.record(
-            Part { index: 7, slot: 0 },
+            LogLocation { index: 7, slot: 0 },
             &Change { is_chunk: true, chunks: 3, ..last.clone() },
         );
         assert_eq!(history.first_needed(), Some(7));
-        history.record(Part { index: 8, slot: 0 }, &last);
+        history.record(LogLocation { index: 8, slot: 0 }, &last);
         assert_eq!(history.first_needed(), Some(7));
     }
 }

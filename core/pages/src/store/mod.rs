@@ -61,6 +61,7 @@ pub use self::database::User;
 use self::entries::Entries;
 pub use self::entries::{Entry, ReadEntry};
 pub use self::external::{Adoption, Difference, Examined, Finding, Repair, Watcher};
+pub use self::history::CHUNK_RETENTION;
 pub use self::kept_files::{KeptFiles, original_path};
 pub use self::replicas::{Found, Replicas};
 use self::served::ServedSnapshots;
