@@ -95,7 +95,7 @@ pub struct FetchRequest {
 pub struct FetchResponse {
     #[prost(fixed64, tag = "1")]
     pub snapshot: u64,
-    /// That of the snapshot. It is missing if the database does not exist. That of the system database
+    /// The state of the snapshot, or missing if the database does not exist. For the system database, it
     /// has no ID and no version, and its checksum covers only the pages that were compared.
     #[prost(message, optional, tag = "2")]
     pub state: ::core::option::Option<State>,

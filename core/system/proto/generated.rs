@@ -55,7 +55,7 @@ pub struct Commits {
     /// The leader's clock, in microseconds since 1970.
     #[prost(sint64, tag = "1")]
     pub timestamp_us: i64,
-    /// Those that have pages.
+    /// The commits that have pages.
     #[prost(message, repeated, tag = "2")]
     pub changes: ::prost::alloc::vec::Vec<::quorumlite_pages::proto::Change>,
     /// Chosen at random by the committing node. It is 0 if the entry only prepares a later one.

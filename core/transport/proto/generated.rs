@@ -39,7 +39,7 @@ pub struct FeatureVersions {
     pub oldest: u32,
     #[prost(uint32, tag = "2")]
     pub newest: u32,
-    /// That of the cluster, or 0 if it has none yet.
+    /// The feature version of the cluster, or 0 if it has none yet.
     #[prost(uint32, tag = "5")]
     pub current: u32,
 }
