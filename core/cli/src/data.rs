@@ -193,6 +193,11 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
 /// Loads a database from `stream` or else the file. Replacing existing content requires
 /// `--replace`.
 fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Result<(), Failure> {
+    if args.node.stores.restores() {
+        return Err(Failure::usage(
+            "loading a database would replace what --restore has restored: leave out --restore",
+        ));
+    }
     let is_new = require_database(&args.dir).is_err()
         && args.node.flags.listen.is_none()
         && args.node.flags.join.is_none()

@@ -59,7 +59,12 @@ pub struct StoreOptions {
 impl StoreOptions {
     /// Whether a backup or restore is requested.
     pub fn are_given(&self) -> bool {
-        self.backups.is_some() || self.restore.is_some() || self.requested.is_some()
+        self.backups.is_some() || self.restores()
+    }
+
+    /// Whether an empty directory is to be restored from a backup.
+    pub fn restores(&self) -> bool {
+        self.restore.is_some() || self.requested.is_some()
     }
 
     /// Adds these options to `config`.

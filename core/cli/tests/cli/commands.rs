@@ -73,6 +73,8 @@ fn export_and_import_round_trip() {
     std::fs::write(&damaged, b"SQLite format 3\0 and nothing else").expect("a file");
     let (status, _, err) = outcome(&run(on("load", &fourth, &damaged.display().to_string()), ""));
     assert_eq!(status, Some(2), "{err}");
+    let (status, _, err) = outcome(&run(on("load --restore file:///backups", &fourth, &copy), ""));
+    assert!(status == Some(2) && err.contains("leave out --restore"), "{err}");
     let (status, out, err) = outcome(&run(on("load", &fourth, &copy), ""));
     assert_eq!((status, &*err), (Some(0), ""));
     assert!(out.starts_with(&format!("{copy}: ")), "{out}");
