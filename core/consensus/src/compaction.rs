@@ -148,10 +148,17 @@ impl CompactionTask {
                     // On a nearly full disk, even a retained log stays within the limit.
                     let is_low = self.database.usage().is_low();
                     self.max_log_bytes = if is_low { configured / 8 } else { configured };
+                    if is_low && self.log.size_bytes() > configured && self.retention.revoke() {
+                        tracing::warn!(
+                            "the disk is nearly full, so the log is no longer kept for members \
+                             that are receiving a snapshot: they will need another one"
+                        );
+                    }
                     self.purge(keep_from.load(Ordering::Relaxed), &mut purges).await;
                     is_settled = self.is_dial_out && idle;
                     idle = next_flush.is_none();
-                    let due = if idle { env::coalesced_delay(IDLE_INTERVAL) } else { CHECK_INTERVAL };
+                    let due =
+                        if idle { env::coalesced_delay(IDLE_INTERVAL) } else { CHECK_INTERVAL };
                     next_check = env::now() + due;
                 }
             }
@@ -278,7 +285,10 @@ impl CompactionTask {
             return true;
         }
         if !self.retention.is_abandoned(requested) {
-            tracing::warn!(members = ?behind, "purging log entries that lagging members still need: they will receive a snapshot");
+            tracing::warn!(
+                members = ?behind,
+                "purging log entries that lagging members still need: they will receive a snapshot"
+            );
             self.retention.abandon(requested);
         }
         false

@@ -161,7 +161,7 @@ impl Images {
             // A member has one transfer at a time.
             self.end_transfer_of(member);
         }
-        if let Some(id) = self.share_or_release(min_index, requester)? {
+        if let Some(id) = self.share_or_release(min_index, requester, env::now())? {
             return Ok(id);
         }
         env::sleep_until(*next_pin).await;
@@ -184,10 +184,17 @@ impl Images {
 
     /// Adds a transfer to the current image if that is recent enough, and otherwise releases it.
     /// A dial-out replica must wait instead of restarting the transfer of a member.
-    fn share_or_release(&self, min_index: u64, requester: Requester<'_>) -> Result<Option<u64>> {
+    fn share_or_release(
+        &self,
+        min_index: u64,
+        requester: Requester<'_>,
+        now: Instant,
+    ) -> Result<Option<u64>> {
         let mut current = self.current.lock();
         let Some(pinned) = current.as_mut() else { return Ok(None) };
-        if pinned.image.applied().index() >= min_index {
+        // A member that keeps failing later would otherwise renew the same image for ever.
+        let is_too_old = matches!(requester, Requester::Member(_)) && now >= pinned.taken + MAX_AGE;
+        if pinned.image.applied().index() >= min_index && !is_too_old {
             pinned.add(requester);
             return Ok(Some(pinned.id));
         }
@@ -256,6 +263,8 @@ fn released() -> Error {
 
 #[cfg(test)]
 mod tests {
+    use quorumlite_base::events::Events;
+
     use super::*;
 
     fn pin(database: &Database, lifetime: Duration) -> Pinned {
@@ -279,6 +288,22 @@ mod tests {
         pinned.renew(&next, Requester::Member("n2"), almost_old);
         pinned.renew(&next, Requester::DialOutReplica, almost_old);
         assert_eq!(pinned.expires, almost_old + IDLE_TIMEOUT);
+    }
+
+    #[test]
+    fn a_member_does_not_begin_with_an_old_image() {
+        let dir = tempfile::tempdir().unwrap();
+        let (database, _writer) = Database::open(dir.path()).unwrap();
+        let transfers = Arc::new(Transfers::new("n1", Events::default()));
+        let images = Images::new(database.clone(), transfers);
+        let pinned = pin(&database, IDLE_TIMEOUT);
+        let taken = pinned.taken;
+        *images.current.lock() = Some(pinned);
+        let begin_at = |now| images.share_or_release(0, Requester::Member("n2"), now).unwrap();
+
+        assert_eq!(begin_at(taken), Some(1));
+        assert_eq!(begin_at(taken + MAX_AGE), None);
+        assert!(database.image_applied().is_none());
     }
 
     #[tokio::test]

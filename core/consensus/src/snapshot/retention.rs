@@ -73,6 +73,13 @@ impl LogRetention {
         upto
     }
 
+    /// Stops retaining the log for the running transfers, and returns whether there were any. Their
+    /// followers will need another snapshot, with the pages that have changed since.
+    pub(crate) fn revoke(&self) -> bool {
+        let revoked = std::mem::take(&mut self.state.lock().held);
+        !revoked.is_empty()
+    }
+
     /// Stops replicating entries up to `index`, so that Raft carries out its pending purge.
     pub(crate) fn abandon(&self, index: u64) {
         self.abandoned.send_replace(index);
@@ -127,6 +134,15 @@ mod tests {
         assert_eq!(limit_later(&log, 50), 20);
         drop(later);
         assert_eq!(limit_later(&log, 50), 50);
+    }
+
+    #[test]
+    fn a_transfer_that_never_ends_retains_nothing_once_revoked() {
+        let log = LogRetention::default();
+        let _hung = log.retain_after(10).unwrap();
+        assert!(log.revoke());
+        assert_eq!(log.release(50), 50);
+        assert!(!log.revoke());
     }
 
     #[test]

@@ -15,8 +15,11 @@ use crate::reader::Reader;
 const SERVE_TIME: Duration = Duration::from_secs(30);
 /// The most snapshots of one device.
 const MAX_PER_DEVICE: usize = 8;
-/// The most snapshots of all devices. Members and backups have as many of their own.
-const MAX_SERVED: usize = 32;
+/// The most snapshots of all devices.
+const MAX_FOR_DEVICES: usize = 32;
+/// The same for all members. Each fetches 16 databases at once, and starts all of them again if one
+/// snapshot ends, so members that exceeded this together would never finish.
+const MAX_FOR_MEMBERS: usize = 256;
 
 #[derive(Default)]
 pub(super) struct ServedSnapshots {
@@ -46,8 +49,10 @@ impl ServedSnapshots {
         let mut by_id = self.by_id.lock();
         if device.is_some() {
             make_room(&mut by_id, MAX_PER_DEVICE, |other| other.device == device);
+            make_room(&mut by_id, MAX_FOR_DEVICES, |other| other.device.is_some());
+        } else {
+            make_room(&mut by_id, MAX_FOR_MEMBERS, |other| other.device.is_none());
         }
-        make_room(&mut by_id, MAX_SERVED, |other| other.device.is_some() == device.is_some());
         by_id.insert(id, Waiting { served, since: env::now(), device });
     }
 

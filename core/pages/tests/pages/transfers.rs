@@ -79,6 +79,17 @@ fn a_device_can_neither_repeat_pages_nor_end_the_snapshots_of_others() {
 }
 
 #[test]
+fn members_that_join_together_do_not_end_each_others_snapshots() {
+    const MEMBERS: usize = 4;
+    const DATABASES_AT_ONCE: usize = 16;
+    let (store, _dir) = open();
+    let begun: Vec<_> = (0..MEMBERS * DATABASES_AT_ONCE).map(|_| begin(&store, None)).collect();
+    for response in &begun {
+        assert!(continues(&store, response, None));
+    }
+}
+
+#[test]
 fn a_device_holds_back_the_wal_only_up_to_a_limit() {
     let (store, _dir) = open();
     let [early, late] = [(); 2].map(|()| begin(&store, Some(1)));
