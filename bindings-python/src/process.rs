@@ -15,7 +15,7 @@ use quorumlite::host::Runtime;
 use quorumlite::{Node, driver};
 
 use crate::calls::Calls;
-use crate::delivery::{Completion, Delivery, deliver};
+use crate::delivery::{Delivery, deliver};
 use crate::errors::{Failure, to_py};
 use crate::lock::lock;
 
