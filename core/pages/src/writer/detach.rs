@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::file::{File, at};
 use crate::files::{remove, with_suffix};
 use crate::lock_file::{LockFile, OWN_SHARED_BYTE};
-use crate::page::page_checksum;
+use crate::page::{empty_database, page_checksum};
 
 impl Writer {
     /// Ends the use of files of which another program has moved or deleted some. Returns the
@@ -49,14 +49,17 @@ impl Writer {
         self.write_pages(1..=self.state.shape.page_count, &File::open_existing(path, true)?)
     }
 
-    /// Whether the database file, without its WAL, has the content of the last checkpoint.
+    /// Whether the database file, without its WAL, has the content of the last checkpoint. Before
+    /// the first one, that is what [`Writer::create`] has written.
     pub(crate) fn has_checkpointed_content(&self) -> Result<bool> {
         let shape = self.state.shape;
         let count = self.files.database.len()? / u64::from(shape.page_size);
         let mut page = shape.zeros();
         for (number, stored) in (1..).zip(self.files.checksums.checksums(count as u32)?) {
             self.files.read_database(shape, number, &mut page)?;
-            if page_checksum(number, &page) != stored {
+            // No checksum is stored for that page. SQLite never writes exactly these bytes.
+            let is_as_created = count == 1 && page == empty_database(shape.page_size);
+            if page_checksum(number, &page) != stored && !is_as_created {
                 return Ok(false);
             }
         }

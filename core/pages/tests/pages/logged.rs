@@ -102,6 +102,21 @@ fn the_log_completes_a_file_that_has_lost_its_wal_before_the_first_checkpoint() 
     check_restored_without_wal(&log);
 }
 
+#[test]
+fn a_copy_of_the_file_from_before_its_first_checkpoint_does_not_replace_the_database() {
+    let mut log = Log::new();
+    let store = log.open(State::default());
+    log.commit(&[2, 3]);
+    log.apply(&store);
+    drop(store);
+    // The file gets another inode, as when the whole folder is copied.
+    let path = log.dir.path().join(NAME);
+    let copy = log.dir.path().join("copy");
+    fs::copy(&path, &copy).unwrap();
+    fs::rename(&copy, &path).unwrap();
+    check_restored_without_wal(&log);
+}
+
 fn check_restored_without_wal(log: &Log) {
     fs::remove_file(log.dir.path().join("app.db-wal")).unwrap();
 
