@@ -97,7 +97,7 @@ bugs! {
     /// A node assumes that the commits which came with the write lock survive a change of leader.
     TrustInheritedCommits,
     /// A new leader accepts a node's commits, although it lacks those that the node has inherited.
-AcceptLostBase,
+    AcceptLostBase,
     /// A node keeps the write lock while it catches up, however long that takes.
     CatchUpWithLock,
     /// A node that has delayed others asks for the write lock again at once.
