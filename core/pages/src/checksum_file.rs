@@ -105,7 +105,10 @@ impl ChecksumFile {
     /// user.
     pub(crate) fn clear_stamp(path: &Path) -> Result<()> {
         if path.metadata().is_ok_and(|found| found.len() > 0) {
-            File::open_existing(path, true)?.write(0, &[0; POSITIONS_OFFSET as usize])?;
+            let file = File::open_existing(path, true)?;
+            file.write(0, &[0; POSITIONS_OFFSET as usize])?;
+            // Otherwise a power cut could keep the removal and bring the stamp back.
+            file.sync()?;
         }
         Ok(())
     }

@@ -47,6 +47,8 @@ pub struct Writer {
     has_wal_header: bool,
     /// Until the first sync, the number of frames that an earlier writer has left.
     inherited_frames: Option<u32>,
+    /// See [`Writer::sync_opened_file`].
+    has_synced_file: bool,
     /// A recovery would not find all frames, so commits are durable only in the database file.
     has_damaged_wal: bool,
     has_failed_sync: bool,
@@ -185,11 +187,17 @@ impl Writer {
         self.files.checksums.set_origin(origin)
     }
 
+    /// Says that every page is right, so that the checksum file may describe them all.
+    pub(crate) fn trust_content(&mut self) -> Result<()> {
+        self.refresh_checksums(self.state.shape.page_count, |_| false)?;
+        self.has_stale_checksums = false;
+        Ok(())
+    }
+
     /// Tells the readers that the current content is that of `position`.
     fn publish(&mut self, position: Option<Position>) -> Result<()> {
         if position.is_some() {
-            self.refresh_checksums(self.state.shape.page_count, |_| false)?;
-            self.has_stale_checksums = false;
+            self.trust_content()?;
         }
         let header = self.prepare_header(&self.state, position)?;
         self.files.index.publish(&header);

@@ -179,6 +179,7 @@ impl Writer {
             has_stale_checksums: false,
             has_wal_header: state.frames > 0,
             inherited_frames: Some(state.frames),
+            has_synced_file: false,
             has_damaged_wal: false,
             has_failed_sync: false,
             sealed: None,
@@ -264,6 +265,8 @@ impl Writer {
         self.sealed = None;
         self.files.checksums.remove_seal()?;
         self.sync_checksums()?;
+        // With the stamp, a file that a power cut has emptied would count as the user's change.
+        self.sync_opened_file()?;
         // Last, because the stamp says that the checksums can be trusted.
         if let Some(stamp) = self.stamp {
             self.files.checksums.set_stamp(stamp)?;

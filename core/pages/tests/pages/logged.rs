@@ -66,6 +66,14 @@ impl Log {
         Store::open(places, vec![(NAME.to_owned(), state)], indexes, Box::new(read)).unwrap()
     }
 
+    /// Gives the database's file another inode, as a copy of the whole folder does.
+    fn copy_folder(&self) {
+        let path = self.dir.path().join(NAME);
+        let copy = self.dir.path().join("copy");
+        fs::copy(&path, &copy).unwrap();
+        fs::rename(&copy, &path).unwrap();
+    }
+
     fn apply(&self, store: &Store) {
         let entries = self.entries.lock().unwrap().clone();
         store.apply(&entries, self.state.index);
@@ -109,12 +117,61 @@ fn a_copy_of_the_file_from_before_its_first_checkpoint_does_not_replace_the_data
     log.commit(&[2, 3]);
     log.apply(&store);
     drop(store);
-    // The file gets another inode, as when the whole folder is copied.
-    let path = log.dir.path().join(NAME);
-    let copy = log.dir.path().join("copy");
-    fs::copy(&path, &copy).unwrap();
-    fs::rename(&copy, &path).unwrap();
+    log.copy_folder();
     check_restored_without_wal(&log);
+}
+
+#[test]
+fn a_copy_of_the_file_after_a_partial_first_checkpoint_does_not_replace_the_database() {
+    let mut log = Log::new();
+    let store = log.open(State::default());
+    log.apply(&store);
+    let snapshot = store.snapshot(NAME).unwrap();
+    log.commit(&[1]);
+    log.apply(&store);
+    // The file gets every page but the first.
+    assert!(!store.wals().checkpoint(NAME, false).unwrap());
+    drop((snapshot, store));
+    assert!(fs::metadata(log.dir.path().join(NAME)).unwrap().len() > 512);
+    log.copy_folder();
+    fs::remove_file(log.dir.path().join("app.db-wal")).unwrap();
+
+    let store = log.open(log.state);
+    store.inspect(NAME).unwrap_err();
+    assert_eq!(store.watcher().examine(NAME).unwrap().difference, Difference::Damaged);
+}
+
+#[test]
+fn a_copy_of_an_adopted_file_from_before_its_first_checkpoint_does_not_replace_the_database() {
+    let mut log = Log::new();
+    let path = log.dir.path().join(NAME);
+    fs::write(&path, &log.image.bytes).unwrap();
+    let store = log.open(State::default());
+    // As for a file with a rollback journal, a second commit changes the first page at once.
+    log.commit(&[1]);
+    log.apply(&store);
+    assert_eq!(store.sync(), log.state.index);
+    drop(store);
+    log.copy_folder();
+    check_restored_without_wal(&log);
+}
+
+#[test]
+fn a_file_with_another_page_size_records_its_volume_again() {
+    let mut log = Log::new();
+    let store = log.open(State::default());
+    log.apply(&store);
+    let origin = || fs::read(store.places().paths(NAME).checksums).unwrap()[768..792].to_vec();
+    let before = origin();
+    assert_ne!(before, [0; 24]);
+
+    let mut image = History::generate(1, 1024, 5).image(5).clone();
+    let shape = image.shape();
+    let encoder = ChangeEncoder { database: NAME, base: log.state, shape };
+    let read = |number, page: &mut [u8]| Ok(image.read(number, page)?);
+    log.append(encoder.encode(None, 1..=shape.page_count, read, |_| panic!()).unwrap());
+    log.apply(&store);
+    assert_eq!(origin(), before);
 }
 
 fn check_restored_without_wal(log: &Log) {

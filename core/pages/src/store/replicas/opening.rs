@@ -11,7 +11,7 @@ use quorumlite_base::host::system;
 use super::Replicas;
 use crate::checksum_file::ChecksumFile;
 use crate::file::at;
-use crate::files::{Paths, remove, wal_covers_foreign_file, with_suffix};
+use crate::files::{Paths, remove, sync_folder, wal_covers_foreign_file, with_suffix};
 use crate::page::Pages;
 use crate::store::database::{Database, FileState};
 use crate::store::disk::{holds_data, open_existing, prepare_folders, stamp_at, stored_origin};
@@ -133,12 +133,16 @@ impl Replicas {
             if from.exists() && system::rename(&from, &to).is_err() {
                 // The place is on another volume.
                 copy_atomically(&from, &paths.partial(), &to).map_err(at(&to))?;
-                paths.sync_folders()?;
-                remove(&from)?;
             }
+            paths.sync_folders()?;
         }
-        remove(&with_suffix(source, "-shm"))?;
-        Ok(paths.sync_folders()?)
+        // For as long as the source exists it would be moved again, and so needs its WAL.
+        remove(source)?;
+        if let Some(folder) = source.parent() {
+            sync_folder(folder)?;
+        }
+        remove(&with_suffix(source, "-wal"))?;
+        Ok(remove(&with_suffix(source, "-shm"))?)
     }
 }
 

@@ -16,7 +16,7 @@ use crate::origin::Origin;
 use crate::page::{Pages, Position};
 use crate::proto::State;
 use crate::store::database::{Database, FileState, Seen};
-use crate::store::disk::stamp_at;
+use crate::store::disk::{stamp_at, stored_origin};
 use crate::store::errors::{damaged, missed_commits};
 use crate::store::history::Commit;
 
@@ -216,6 +216,22 @@ impl Replicas {
             let writer = self.writer_to_overwrite(name, own, state.page_size)?;
             self.open.add(database, file, writer);
             file.is_damaged = false;
+            self.write(file, commits, state)?;
+            // Another page size needs a new checksum file.
+            if stored_origin(&self.places.paths(name)).is_none() {
+                self.record_origin(name, file);
+            }
+            return Ok(());
+        }
+        // A commit stores no checksums for the pages that it replaces. Without them, this file
+        // would look like another program's once it had lost its WAL.
+        if let Some(writer) = &mut file.writer
+            && writer.position().is_none()
+            && let Err(error) = writer.trust_content()
+        {
+            // After a failed sync, only a new writer can continue.
+            file.writer = None;
+            return Err(error.into());
         }
         self.write(file, commits, state)
     }
