@@ -142,24 +142,17 @@ impl Writer {
             self.rewrite_wal(frames)?;
             // The system may have dropped the lost frames from its cache since the recovery.
             self.check_wal()?;
+            self.guard_sync(|writer| {
+                // An adopted file may never have been synced.
+                writer.files.database.sync()?;
+                writer.paths.sync_folders()
+            })?;
         }
-        self.sync_opened_file()?;
         self.guard_sync(|writer| writer.files.wal.sync())?;
         self.inherited_frames = None;
         self.synced = self.position;
         self.check_paths()?;
         self.check_not_overwritten()
-    }
-
-    /// Makes the database file and all names durable, once. The file may be a copy that nobody has
-    /// synced.
-    pub(super) fn sync_opened_file(&mut self) -> Result<()> {
-        if !self.has_synced_file {
-            self.guard_sync(|writer| writer.files.database.sync())?;
-            self.guard_sync(|writer| writer.paths.sync_folders())?;
-            self.has_synced_file = true;
-        }
-        Ok(())
     }
 
     /// Verifies all pages if another program has touched the database file, as `cp` does.

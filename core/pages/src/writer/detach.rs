@@ -49,8 +49,8 @@ impl Writer {
         self.write_pages(1..=self.state.shape.page_count, &File::open_existing(path, true)?)
     }
 
-    /// Whether the database file, without its WAL, has the content of the last checkpoint. Until
-    /// one has copied the first page, that page is what [`Writer::create`] has written.
+    /// Whether the database file, without its WAL, has the content of the last checkpoint. That is
+    /// assumed while its first page is still what [`Writer::create`] has written.
     pub(crate) fn has_checkpointed_content(&self) -> Result<bool> {
         let shape = self.state.shape;
         let count = self.files.database.len()? / u64::from(shape.page_size);
@@ -58,8 +58,10 @@ impl Writer {
         for (number, stored) in (1..).zip(self.files.checksums.checksums(count as u32)?) {
             self.files.read_database(shape, number, &mut page)?;
             // No checksum is stored for that page. SQLite never writes exactly these bytes.
-            let is_as_created = number == 1 && page == empty_database(shape.page_size);
-            if page_checksum(number, &page) != stored && !is_as_created {
+            if number == 1 && page == empty_database(shape.page_size) {
+                return Ok(true);
+            }
+            if page_checksum(number, &page) != stored {
                 return Ok(false);
             }
         }

@@ -47,8 +47,8 @@ pub struct Writer {
     has_wal_header: bool,
     /// Until the first sync, the number of frames that an earlier writer has left.
     inherited_frames: Option<u32>,
-    /// See [`Writer::sync_opened_file`].
-    has_synced_file: bool,
+    /// This writer has created the database file, and has synced it and its name.
+    has_created_file: bool,
     /// A recovery would not find all frames, so commits are durable only in the database file.
     has_damaged_wal: bool,
     has_failed_sync: bool,

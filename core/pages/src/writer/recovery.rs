@@ -56,7 +56,9 @@ impl Writer {
         database.write(0, &empty_database(page_size))?;
         database.sync()?;
         drop(database);
-        Writer::open(paths, None)
+        let mut writer = Writer::open(paths, None)?;
+        writer.has_created_file = true;
+        Ok(writer)
     }
 
     /// Creates a sealed database with the `content` of `position`, where there is no file. This
@@ -179,7 +181,7 @@ impl Writer {
             has_stale_checksums: false,
             has_wal_header: state.frames > 0,
             inherited_frames: Some(state.frames),
-            has_synced_file: false,
+            has_created_file: false,
             has_damaged_wal: false,
             has_failed_sync: false,
             sealed: None,
@@ -265,8 +267,11 @@ impl Writer {
         self.sealed = None;
         self.files.checksums.remove_seal()?;
         self.sync_checksums()?;
-        // With the stamp, a file that a power cut has emptied would count as the user's change.
-        self.sync_opened_file()?;
+        if !self.has_created_file {
+            // With the stamp, a file that a power cut has emptied would count as the user's change.
+            self.guard_sync(|writer| writer.files.database.sync())?;
+            self.guard_sync(|writer| writer.paths.sync_folders())?;
+        }
         // Last, because the stamp says that the checksums can be trusted.
         if let Some(stamp) = self.stamp {
             self.files.checksums.set_stamp(stamp)?;

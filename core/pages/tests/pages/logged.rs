@@ -1,6 +1,7 @@
 //! A store that can read its log again restores files from it, and saves complete copies.
 
 use std::fs;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use quorumlite_pages::proto::{Change, State};
@@ -11,6 +12,8 @@ use tempfile::TempDir;
 use crate::history::{History, Image};
 
 const NAME: &str = "app.db";
+/// Where a checksum file records the boot and the volume in which its database was last used.
+const ORIGIN: Range<usize> = 768..792;
 
 /// The log of one database, in a folder that is a place.
 struct Log {
@@ -161,7 +164,7 @@ fn a_file_with_another_page_size_records_its_volume_again() {
     let mut log = Log::new();
     let store = log.open(State::default());
     log.apply(&store);
-    let origin = || fs::read(store.places().paths(NAME).checksums).unwrap()[768..792].to_vec();
+    let origin = || fs::read(store.places().paths(NAME).checksums).unwrap()[ORIGIN].to_vec();
     let before = origin();
     assert_ne!(before, [0; 24]);
 
@@ -172,6 +175,53 @@ fn a_file_with_another_page_size_records_its_volume_again() {
     log.append(encoder.encode(None, 1..=shape.page_count, read, |_| panic!()).unwrap());
     log.apply(&store);
     assert_eq!(origin(), before);
+}
+
+#[test]
+fn a_new_file_that_is_missing_after_a_power_cut_was_not_deleted() {
+    for (is_same_boot, expected) in [(true, Difference::Deleted), (false, Difference::Damaged)] {
+        let log = Log::new();
+        let store = log.open(State::default());
+        log.apply(&store);
+        let paths = store.places().paths(NAME);
+        // The files as a crash leaves them, before any sync.
+        let mut checksums = fs::read(&paths.checksums).unwrap();
+        drop(store);
+        _ = fs::remove_file(paths.checksums.with_file_name("synced"));
+        if !is_same_boot {
+            checksums[ORIGIN].fill(0);
+        }
+        fs::write(&paths.checksums, checksums).unwrap();
+        fs::remove_file(&paths.database).unwrap();
+
+        let store = log.open(log.state);
+        store.inspect(NAME).unwrap_err();
+        let finding = store.watcher().examine(NAME).unwrap();
+        assert_eq!(finding.difference, expected);
+        assert!(store.repair().restore(NAME, finding.file).unwrap());
+        assert!(Image::of(&mut store.snapshot(NAME).unwrap().unwrap().0).unwrap() == log.image);
+    }
+}
+
+#[test]
+fn the_wal_of_a_deleted_file_is_not_applied_to_a_restored_one() {
+    let mut log = Log::new();
+    let restored = log.state;
+    let image = log.image.clone();
+    let store = log.open(State::default());
+    log.commit(&[2, 3]);
+    log.apply(&store);
+    let paths = store.places().paths(NAME);
+    let in_data_directory = store.places().private_path(NAME, "db");
+    drop(store);
+    // The user deletes the file, but not its WAL, and restores the first version.
+    assert!(fs::metadata(log.dir.path().join("app.db-wal")).unwrap().len() > 0);
+    fs::remove_file(&paths.database).unwrap();
+    fs::remove_file(&paths.checksums).unwrap();
+    fs::write(in_data_directory, &image.bytes).unwrap();
+
+    let store = log.open(restored);
+    assert!(Image::of(&mut store.snapshot(NAME).unwrap().unwrap().0).unwrap() == image);
 }
 
 fn check_restored_without_wal(log: &Log) {

@@ -199,7 +199,7 @@ impl Watcher {
         } else if !exists {
             Difference::New
         } else if stamp_at(&paths.database).is_none() {
-            self.describe_missing(name, &file, &paths)
+            self.describe_missing(&database, &file, &paths)
         } else if self.is_foreign(&database, &file, &paths)? {
             Difference::Foreign
         } else {
@@ -209,12 +209,18 @@ impl Watcher {
         Ok(Finding { difference, is_recent, file: examined })
     }
 
-    fn describe_missing(&self, name: &str, file: &FileState, paths: &Paths) -> Difference {
+    fn describe_missing(&self, database: &Database, file: &FileState, paths: &Paths) -> Difference {
+        let name = &database.name;
         let Some(change) = self.change_in_place(name, file) else { return Difference::Damaged };
         let origin = stored_origin(paths);
         let is_unmounted = origin.is_some_and(|origin| !origin.is_mounted(&paths.database));
+        let may_have_lost_power =
+            !change.was_observed && !origin.is_some_and(|origin| origin.is_from_this_boot());
         if is_unmounted || self.places.volume_of(name).is_none() {
             Difference::OutOfReach
+        } else if may_have_lost_power && has_unsynced_creation(database) {
+            // The application's new folder may not have been durable. The log has all pages.
+            Difference::Damaged
         } else if paths.database.exists() && !change.has_other_file(&paths.database) {
             Difference::Emptied
         } else {
@@ -253,6 +259,11 @@ impl Watcher {
     fn change_in_place<'a>(&self, name: &str, file: &'a FileState) -> Option<&'a ExternalChange> {
         file.change.as_ref().filter(|_| self.places.has_place(name))
     }
+}
+
+/// Whether the database was created or replaced since its file was last synced.
+fn has_unsynced_creation(database: &Database) -> bool {
+    database.history.lock().unsynced.iter().any(|commit| commit.state.is_independent())
 }
 
 /// Whether a program that has changed the file in place has seen all commits.

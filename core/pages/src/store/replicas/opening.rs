@@ -11,7 +11,9 @@ use quorumlite_base::host::system;
 use super::Replicas;
 use crate::checksum_file::ChecksumFile;
 use crate::file::at;
-use crate::files::{Paths, remove, sync_folder, wal_covers_foreign_file, with_suffix};
+use crate::files::{
+    Paths, remove, remove_journals, sync_folder, wal_covers_foreign_file, with_suffix,
+};
 use crate::page::Pages;
 use crate::store::database::{Database, FileState};
 use crate::store::disk::{holds_data, open_existing, prepare_folders, stamp_at, stored_origin};
@@ -126,22 +128,31 @@ impl Replicas {
         };
         prepare_folders(paths)?;
         self.kept.set_aside(name)?;
-        // The database comes last, so that this is repeated after a crash.
-        for suffix in ["-wal", ""] {
-            let from = with_suffix(source, suffix);
-            let to = paths.beside(suffix);
-            if from.exists() && system::rename(&from, &to).is_err() {
-                // The place is on another volume.
-                copy_atomically(&from, &paths.partial(), &to).map_err(at(&to))?;
-            }
-            paths.sync_folders()?;
+        // A WAL may be left of a deleted file, and SQLite would apply it to this one.
+        if stamp_at(&paths.beside("-wal")).is_some() {
+            self.kept.retire(paths)?;
         }
+        remove_journals(paths)?;
+
+        // The database comes last, so that all this is repeated after a crash.
+        let wal = with_suffix(source, "-wal");
+        if stamp_at(&wal).is_some() {
+            let to = paths.beside("-wal");
+            copy_atomically(&wal, &paths.partial(), &to).map_err(at(&to))?;
+        }
+        paths.sync_folders()?;
+        if system::rename(source, &paths.database).is_err() {
+            // The place is on another volume.
+            let to = &paths.database;
+            copy_atomically(source, &paths.partial(), to).map_err(at(to))?;
+        }
+        paths.sync_folders()?;
         // For as long as the source exists it would be moved again, and so needs its WAL.
         remove(source)?;
         if let Some(folder) = source.parent() {
             sync_folder(folder)?;
         }
-        remove(&with_suffix(source, "-wal"))?;
+        remove(&wal)?;
         Ok(remove(&with_suffix(source, "-shm"))?)
     }
 }

@@ -211,17 +211,17 @@ impl Replicas {
             return Err(missed_commits());
         }
         if restart == Some(start) {
+            self.check_mounted(name, &commits[0])?;
             file.change = None;
             let own = file.writer.take().filter(|_| is_ours);
             let writer = self.writer_to_overwrite(name, own, state.page_size)?;
             self.open.add(database, file, writer);
             file.is_damaged = false;
-            self.write(file, commits, state)?;
-            // Another page size needs a new checksum file.
+            // The checksum file may be new. The first commit syncs it.
             if stored_origin(&self.places.paths(name)).is_none() {
                 self.record_origin(name, file);
             }
-            return Ok(());
+            return self.write(file, commits, state);
         }
         // A commit stores no checksums for the pages that it replaces. Without them, this file
         // would look like another program's once it had lost its WAL.
@@ -234,6 +234,22 @@ impl Replicas {
             return Err(error.into());
         }
         self.write(file, commits, state)
+    }
+
+    /// Fails if `commit` would rebuild the file on the empty mount point of its volume. The old
+    /// file would look like a replacement once that is back. A load after this node has started is
+    /// the user's decision to do without the volume.
+    fn check_mounted(&self, name: &str, commit: &Commit) -> Result<()> {
+        if commit.state.index > self.catalog.logged() {
+            return Ok(());
+        }
+        let paths = self.places.paths(name);
+        match stored_origin(&paths) {
+            Some(origin) if !origin.is_mounted(&paths.database) && !self.has_file(name) => {
+                Err(damaged("the file's volume is not mounted"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Writes `commits`, which lead to `state`, and records what a failure means for the file.
