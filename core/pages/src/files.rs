@@ -69,6 +69,11 @@ pub(crate) fn sync_folder(folder: &Path) -> Result<()> {
     })
 }
 
+/// Makes the name of `file` durable, or its removal.
+pub(crate) fn sync_folder_of(file: &Path) -> Result<()> {
+    file.parent().map_or(Ok(()), sync_folder)
+}
+
 pub(crate) struct Files {
     pub(crate) wal: Arc<File>,
     pub(crate) index: WalIndex,

@@ -11,7 +11,7 @@ use super::{Writer, free_mark};
 use crate::checksum_file::{ChecksumFile, Stamp};
 use crate::error::{Error, Result};
 use crate::file::{File, Lock, at};
-use crate::files::{Files, Paths, remove, remove_journals, sync_folder};
+use crate::files::{Files, Paths, remove, remove_journals, sync_folder_of};
 use crate::lock_file::{LockFile, PLAIN_SHARED_BYTES};
 use crate::page::{
     MAGIC, Pages, Position, Shape, empty_database, is_page_size, page_checksum, sum_of_checksums,
@@ -278,10 +278,6 @@ impl Writer {
         }
         Ok(())
     }
-}
-
-fn sync_folder_of(file: &Path) -> Result<()> {
-    file.parent().map_or(Ok(()), sync_folder)
 }
 
 /// `None` if the file does not exist.

@@ -218,7 +218,7 @@ impl Watcher {
             !change.was_observed && !origin.is_some_and(|origin| origin.is_from_this_boot());
         if is_unmounted || self.places.volume_of(name).is_none() {
             Difference::OutOfReach
-        } else if may_have_lost_power && has_unsynced_creation(database) {
+        } else if may_have_lost_power && has_unsynced_creation(database, paths) {
             // The application's new folder may not have been durable. The log has all pages.
             Difference::Damaged
         } else if paths.database.exists() && !change.has_other_file(&paths.database) {
@@ -262,8 +262,11 @@ impl Watcher {
 }
 
 /// Whether the database was created or replaced since its file was last synced.
-fn has_unsynced_creation(database: &Database) -> bool {
-    database.history.lock().unsynced.iter().any(|commit| commit.state.is_independent())
+fn has_unsynced_creation(database: &Database, paths: &Paths) -> bool {
+    let seal = ChecksumFile::open(&paths.checksums).and_then(|file| file.seal().ok().flatten());
+    let history = database.history.lock();
+    // After a restart, the history can also list commits that had been synced.
+    history.commits_after(seal).iter().any(|commit| commit.state.is_independent())
 }
 
 /// Whether a program that has changed the file in place has seen all commits.

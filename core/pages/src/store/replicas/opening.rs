@@ -10,9 +10,9 @@ use quorumlite_base::host::system;
 
 use super::Replicas;
 use crate::checksum_file::ChecksumFile;
-use crate::file::at;
+use crate::file::{File, at};
 use crate::files::{
-    Paths, remove, remove_journals, sync_folder, wal_covers_foreign_file, with_suffix,
+    Paths, remove, remove_journals, sync_folder_of, wal_covers_foreign_file, with_suffix,
 };
 use crate::page::Pages;
 use crate::store::database::{Database, FileState};
@@ -128,17 +128,18 @@ impl Replicas {
         };
         prepare_folders(paths)?;
         self.kept.set_aside(name)?;
-        // A WAL may be left of a deleted file, and SQLite would apply it to this one.
-        if stamp_at(&paths.beside("-wal")).is_some() {
+        // SQLite would apply the WAL of a deleted file to this one. That is worth keeping for a
+        // while, unlike the copy from an earlier attempt.
+        let wal = with_suffix(source, "-wal");
+        let new_wal = paths.beside("-wal");
+        if stamp_at(&new_wal).is_some() && !File::have_same_bytes(&wal, &new_wal).unwrap_or(false) {
             self.kept.retire(paths)?;
         }
         remove_journals(paths)?;
 
         // The database comes last, so that all this is repeated after a crash.
-        let wal = with_suffix(source, "-wal");
         if stamp_at(&wal).is_some() {
-            let to = paths.beside("-wal");
-            copy_atomically(&wal, &paths.partial(), &to).map_err(at(&to))?;
+            copy_atomically(&wal, &paths.partial(), &new_wal).map_err(at(&new_wal))?;
         }
         paths.sync_folders()?;
         if system::rename(source, &paths.database).is_err() {
@@ -149,17 +150,19 @@ impl Replicas {
         paths.sync_folders()?;
         // For as long as the source exists it would be moved again, and so needs its WAL.
         remove(source)?;
-        if let Some(folder) = source.parent() {
-            sync_folder(folder)?;
-        }
+        sync_folder_of(source)?;
         remove(&wal)?;
-        Ok(remove(&with_suffix(source, "-shm"))?)
+        remove(&with_suffix(source, "-shm"))?;
+        Ok(sync_folder_of(source)?)
     }
 }
 
 /// The copy is called `partial` until it is complete and synced.
 fn copy_atomically(from: &Path, partial: &Path, to: &Path) -> io::Result<()> {
-    fs::copy(from, partial)?;
-    fs::File::options().write(true).open(partial)?.sync_all()?;
-    system::rename(partial, to)
+    let copy = || {
+        fs::copy(from, partial)?;
+        fs::File::options().write(true).open(partial)?.sync_all()?;
+        system::rename(partial, to)
+    };
+    copy().inspect_err(|_| _ = remove(partial))
 }
