@@ -1,6 +1,7 @@
 //! A store that can read its log again restores files from it, and saves complete copies.
 
 use std::fs;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use quorumlite_pages::proto::{Change, State};
@@ -11,6 +12,8 @@ use tempfile::TempDir;
 use crate::history::{History, Image};
 
 const NAME: &str = "app.db";
+/// Where a checksum file records the boot and the volume in which its database was last used.
+const ORIGIN: Range<usize> = 768..792;
 
 /// The log of one database, in a folder that is a place.
 struct Log {
@@ -66,6 +69,14 @@ impl Log {
         Store::open(places, vec![(NAME.to_owned(), state)], indexes, Box::new(read)).unwrap()
     }
 
+    /// Gives the database's file another inode, as a copy of the whole folder does.
+    fn copy_folder(&self) {
+        let path = self.dir.path().join(NAME);
+        let copy = self.dir.path().join("copy");
+        fs::copy(&path, &copy).unwrap();
+        fs::rename(&copy, &path).unwrap();
+    }
+
     fn apply(&self, store: &Store) {
         let entries = self.entries.lock().unwrap().clone();
         store.apply(&entries, self.state.index);
@@ -100,6 +111,117 @@ fn the_log_completes_a_file_that_has_lost_its_wal_before_the_first_checkpoint() 
     drop(store);
     assert_eq!(fs::metadata(log.dir.path().join(NAME)).unwrap().len(), 512);
     check_restored_without_wal(&log);
+}
+
+#[test]
+fn a_copy_of_the_file_from_before_its_first_checkpoint_does_not_replace_the_database() {
+    let mut log = Log::new();
+    let store = log.open(State::default());
+    log.commit(&[2, 3]);
+    log.apply(&store);
+    drop(store);
+    log.copy_folder();
+    check_restored_without_wal(&log);
+}
+
+#[test]
+fn a_copy_of_the_file_after_a_partial_first_checkpoint_does_not_replace_the_database() {
+    let mut log = Log::new();
+    let store = log.open(State::default());
+    log.apply(&store);
+    let snapshot = store.snapshot(NAME).unwrap();
+    log.commit(&[1]);
+    log.apply(&store);
+    // The file gets every page but the first.
+    assert!(!store.wals().checkpoint(NAME, false).unwrap());
+    drop((snapshot, store));
+    assert!(fs::metadata(log.dir.path().join(NAME)).unwrap().len() > 512);
+    log.copy_folder();
+    fs::remove_file(log.dir.path().join("app.db-wal")).unwrap();
+
+    let store = log.open(log.state);
+    store.inspect(NAME).unwrap_err();
+    assert_eq!(store.watcher().examine(NAME).unwrap().difference, Difference::Damaged);
+}
+
+#[test]
+fn a_copy_of_an_adopted_file_from_before_its_first_checkpoint_does_not_replace_the_database() {
+    let mut log = Log::new();
+    let path = log.dir.path().join(NAME);
+    fs::write(&path, &log.image.bytes).unwrap();
+    let store = log.open(State::default());
+    // As for a file with a rollback journal, a second commit changes the first page at once.
+    log.commit(&[1]);
+    log.apply(&store);
+    assert_eq!(store.sync(), log.state.index);
+    drop(store);
+    log.copy_folder();
+    check_restored_without_wal(&log);
+}
+
+#[test]
+fn a_file_with_another_page_size_records_its_volume_again() {
+    let mut log = Log::new();
+    let store = log.open(State::default());
+    log.apply(&store);
+    let origin = || fs::read(store.places().paths(NAME).checksums).unwrap()[ORIGIN].to_vec();
+    let before = origin();
+    assert_ne!(before, [0; 24]);
+
+    let mut image = History::generate(1, 1024, 5).image(5).clone();
+    let shape = image.shape();
+    let encoder = ChangeEncoder { database: NAME, base: log.state, shape };
+    let read = |number, page: &mut [u8]| Ok(image.read(number, page)?);
+    log.append(encoder.encode(None, 1..=shape.page_count, read, |_| panic!()).unwrap());
+    log.apply(&store);
+    assert_eq!(origin(), before);
+}
+
+#[test]
+fn a_new_file_that_is_missing_after_a_power_cut_was_not_deleted() {
+    for (is_same_boot, expected) in [(true, Difference::Deleted), (false, Difference::Damaged)] {
+        let log = Log::new();
+        let store = log.open(State::default());
+        log.apply(&store);
+        let paths = store.places().paths(NAME);
+        // The files as a crash leaves them, before any sync.
+        let mut checksums = fs::read(&paths.checksums).unwrap();
+        drop(store);
+        _ = fs::remove_file(paths.checksums.with_file_name("synced"));
+        if !is_same_boot {
+            checksums[ORIGIN].fill(0);
+        }
+        fs::write(&paths.checksums, checksums).unwrap();
+        fs::remove_file(&paths.database).unwrap();
+
+        let store = log.open(log.state);
+        store.inspect(NAME).unwrap_err();
+        let finding = store.watcher().examine(NAME).unwrap();
+        assert_eq!(finding.difference, expected);
+        assert!(store.repair().restore(NAME, finding.file).unwrap());
+        assert!(Image::of(&mut store.snapshot(NAME).unwrap().unwrap().0).unwrap() == log.image);
+    }
+}
+
+#[test]
+fn the_wal_of_a_deleted_file_is_not_applied_to_a_restored_one() {
+    let mut log = Log::new();
+    let restored = log.state;
+    let image = log.image.clone();
+    let store = log.open(State::default());
+    log.commit(&[2, 3]);
+    log.apply(&store);
+    let paths = store.places().paths(NAME);
+    let in_data_directory = store.places().private_path(NAME, "db");
+    drop(store);
+    // The user deletes the file, but not its WAL, and restores the first version.
+    assert!(fs::metadata(log.dir.path().join("app.db-wal")).unwrap().len() > 0);
+    fs::remove_file(&paths.database).unwrap();
+    fs::remove_file(&paths.checksums).unwrap();
+    fs::write(in_data_directory, &image.bytes).unwrap();
+
+    let store = log.open(restored);
+    assert!(Image::of(&mut store.snapshot(NAME).unwrap().unwrap().0).unwrap() == image);
 }
 
 fn check_restored_without_wal(log: &Log) {

@@ -10,8 +10,10 @@ use quorumlite_base::host::system;
 
 use super::Replicas;
 use crate::checksum_file::ChecksumFile;
-use crate::file::at;
-use crate::files::{Paths, remove, wal_covers_foreign_file, with_suffix};
+use crate::file::{File, at};
+use crate::files::{
+    Paths, remove, remove_journals, sync_folder_of, wal_covers_foreign_file, with_suffix,
+};
 use crate::page::Pages;
 use crate::store::database::{Database, FileState};
 use crate::store::disk::{holds_data, open_existing, prepare_folders, stamp_at, stored_origin};
@@ -126,25 +128,41 @@ impl Replicas {
         };
         prepare_folders(paths)?;
         self.kept.set_aside(name)?;
-        // The database comes last, so that this is repeated after a crash.
-        for suffix in ["-wal", ""] {
-            let from = with_suffix(source, suffix);
-            let to = paths.beside(suffix);
-            if from.exists() && system::rename(&from, &to).is_err() {
-                // The place is on another volume.
-                copy_atomically(&from, &paths.partial(), &to).map_err(at(&to))?;
-                paths.sync_folders()?;
-                remove(&from)?;
-            }
+        // SQLite would apply the WAL of a deleted file to this one. That is worth keeping for a
+        // while, unlike the copy from an earlier attempt.
+        let wal = with_suffix(source, "-wal");
+        let new_wal = paths.beside("-wal");
+        if stamp_at(&new_wal).is_some() && !File::have_same_bytes(&wal, &new_wal).unwrap_or(false) {
+            self.kept.retire(paths)?;
         }
+        remove_journals(paths)?;
+
+        // The database comes last, so that all this is repeated after a crash.
+        if stamp_at(&wal).is_some() {
+            copy_atomically(&wal, &paths.partial(), &new_wal).map_err(at(&new_wal))?;
+        }
+        paths.sync_folders()?;
+        if system::rename(source, &paths.database).is_err() {
+            // The place is on another volume.
+            let to = &paths.database;
+            copy_atomically(source, &paths.partial(), to).map_err(at(to))?;
+        }
+        paths.sync_folders()?;
+        // For as long as the source exists it would be moved again, and so needs its WAL.
+        remove(source)?;
+        sync_folder_of(source)?;
+        remove(&wal)?;
         remove(&with_suffix(source, "-shm"))?;
-        Ok(paths.sync_folders()?)
+        Ok(sync_folder_of(source)?)
     }
 }
 
 /// The copy is called `partial` until it is complete and synced.
 fn copy_atomically(from: &Path, partial: &Path, to: &Path) -> io::Result<()> {
-    fs::copy(from, partial)?;
-    fs::File::options().write(true).open(partial)?.sync_all()?;
-    system::rename(partial, to)
+    let copy = || {
+        fs::copy(from, partial)?;
+        fs::File::options().write(true).open(partial)?.sync_all()?;
+        system::rename(partial, to)
+    };
+    copy().inspect_err(|_| _ = remove(partial))
 }
