@@ -32,7 +32,9 @@ pub fn check_file(places: &Places, name: &str, is_known: impl Fn(u64) -> bool) -
         }
     };
     check().map_err(|error: Error| {
-        let advice = "open the node to repair it from its cluster, or restore a backup";
+        let advice = "a member repairs this from its cluster at its next scrub, so open it once \
+                      with check_interval (QUORUMLITE_CHECK_INTERVAL) set to 5 seconds. Or restore \
+                      a backup";
         error.context(paths.database.display()).with_advice(advice)
     })
 }
