@@ -1,6 +1,8 @@
 //! [`State`]: a connection and its open transaction. The methods block.
 
-use quorumlite_base::cancel::Cancel;
+use std::time::Instant;
+
+use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
@@ -8,9 +10,9 @@ use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_sqlite::{Connection, HolderPermit, Limits, Pooled, Scope};
 use quorumlite_system::Key;
 
-use super::options::TransactionOptions;
+use super::options::{TransactionMode, TransactionOptions};
+use super::record::Record;
 use super::result::TransactionResult;
-use super::transaction::Open;
 use crate::backend::Backend;
 use crate::options::ReadOptions;
 
@@ -47,6 +49,30 @@ pub(crate) struct State {
 pub(super) enum Source {
     Own(Box<Connection>),
     Pooled(Box<Pooled>),
+}
+
+/// The state of a transaction that has begun and not ended.
+pub(crate) struct Open {
+    pub(super) mode: TransactionMode,
+    /// Present while it runs without the write lock, and may write.
+    pub(super) record: Option<Record>,
+    /// Whether it has caught up for its first statement, which probably takes the snapshot.
+    pub(super) has_snapshot: bool,
+    /// Whether it has run an INSERT, UPDATE or DELETE, with any result.
+    pub(super) has_run_change: bool,
+    /// The names of its savepoints, for its user.
+    pub(crate) savepoints: Vec<String>,
+    /// Releasing the first savepoint commits.
+    pub(crate) is_savepoint: bool,
+    /// Its user has tried to turn foreign keys off, which SQLite ignores within a transaction.
+    pub(crate) wants_keys_off: bool,
+    pub(super) began: Instant,
+    pub(super) idle_since: Instant,
+    /// Why its snapshot was released. Its record can still be committed.
+    pub(super) expiry: Option<Error>,
+    pub(super) cancel: Cancel,
+    /// Stops the task that enforces its timeouts.
+    pub(super) watched: Option<CancelOnDrop>,
 }
 
 /// What a caller can ask without waiting for the connection.

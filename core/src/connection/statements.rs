@@ -15,8 +15,8 @@ use super::record::Sink;
 use super::result::TransactionResult;
 use super::row_stream::RowStream;
 use super::spool::Spool;
-use super::state::{Purpose, SET_ROWID, State};
-use super::transaction::{Open, rolled_back};
+use super::state::{Open, Purpose, SET_ROWID, State};
+use super::transaction::rolled_back;
 
 impl State {
     /// See [`quorumlite_sqlite::Connection::uses_vectors`].

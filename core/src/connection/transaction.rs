@@ -1,8 +1,5 @@
 //! How a connection begins a transaction, takes the write lock, uses savepoints and rolls back.
 
-use std::time::Instant;
-
-use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::Params;
@@ -10,31 +7,7 @@ use quorumlite_sqlite::{Connection, Limits};
 
 use super::options::TransactionMode;
 use super::record::Record;
-use super::state::{Source, State};
-
-/// The state of a transaction that has begun and not ended.
-pub(crate) struct Open {
-    pub(super) mode: TransactionMode,
-    /// Present while it runs without the write lock, and may write.
-    pub(super) record: Option<Record>,
-    /// Whether it has caught up for its first statement, which probably takes the snapshot.
-    has_snapshot: bool,
-    /// Whether it has run an INSERT, UPDATE or DELETE, with any result.
-    pub(super) has_run_change: bool,
-    /// The names of its savepoints, for its user.
-    pub(crate) savepoints: Vec<String>,
-    /// Releasing the first savepoint commits.
-    pub(crate) is_savepoint: bool,
-    /// Its user has tried to turn foreign keys off, which SQLite ignores within a transaction.
-    pub(crate) wants_keys_off: bool,
-    pub(super) began: Instant,
-    pub(super) idle_since: Instant,
-    /// Why its snapshot was released. Its record can still be committed.
-    pub(super) expiry: Option<Error>,
-    pub(super) cancel: Cancel,
-    /// Stops the task that enforces its timeouts.
-    pub(super) watched: Option<CancelOnDrop>,
-}
+use super::state::{Open, Source, State};
 
 impl State {
     /// Begins a transaction. A device with a token never gets the write lock.
