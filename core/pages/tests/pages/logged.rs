@@ -8,6 +8,7 @@ use quorumlite_pages::proto::{Change, State};
 use quorumlite_pages::store::{Difference, Entry, LogIndexes, Store};
 use quorumlite_pages::{ChangeEncoder, Pages, Paths, Places, Writer};
 use tempfile::TempDir;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::history::{History, Image};
 
@@ -54,6 +55,16 @@ impl Log {
         encoder.encode(Some(&mut old), pages.iter().copied(), read, |_| panic!()).unwrap()
     }
 
+    /// Replaces the database with another one, whose pages have `page_size`.
+    fn load(&mut self, page_size: u32) {
+        let mut image = History::generate(1, page_size, 5).image(5).clone();
+        let shape = image.shape();
+        let encoder = ChangeEncoder { database: NAME, base: self.state, shape };
+        let read = |number, page: &mut [u8]| Ok(image.read(number, page)?);
+        self.append(encoder.encode(None, 1..=shape.page_count, read, |_| panic!()).unwrap());
+        self.image = image;
+    }
+
     fn commit(&mut self, pages: &[u32]) {
         let change = self.change(pages);
         self.append(change);
@@ -61,11 +72,16 @@ impl Log {
 
     /// Opens a store whose catalog has `state`.
     fn open(&self, state: State) -> Store {
+        self.open_with_log(state, state.index)
+    }
+
+    /// Opens a store whose catalog has `state`, and whose log has the entries up to `logged`.
+    fn open_with_log(&self, state: State, logged: u64) -> Store {
         let places = Places::parse(&[self.dir.path().to_owned()]).unwrap();
         fs::create_dir_all(places.dir()).unwrap();
         let entries = self.entries.clone();
         let read = move |index| Ok(entries.lock().unwrap()[index as usize - 1].1.clone());
-        let indexes = LogIndexes { purged: 0, applied: state.index, logged: state.index };
+        let indexes = LogIndexes { purged: 0, applied: state.index, logged };
         Store::open(places, vec![(NAME.to_owned(), state)], indexes, Box::new(read)).unwrap()
     }
 
@@ -168,11 +184,7 @@ fn a_file_with_another_page_size_records_its_volume_again() {
     let before = origin();
     assert_ne!(before, [0; 24]);
 
-    let mut image = History::generate(1, 1024, 5).image(5).clone();
-    let shape = image.shape();
-    let encoder = ChangeEncoder { database: NAME, base: log.state, shape };
-    let read = |number, page: &mut [u8]| Ok(image.read(number, page)?);
-    log.append(encoder.encode(None, 1..=shape.page_count, read, |_| panic!()).unwrap());
+    log.load(1024);
     log.apply(&store);
     assert_eq!(origin(), before);
 }
@@ -222,6 +234,65 @@ fn the_wal_of_a_deleted_file_is_not_applied_to_a_restored_one() {
 
     let store = log.open(restored);
     assert!(Image::of(&mut store.snapshot(NAME).unwrap().unwrap().0).unwrap() == image);
+}
+
+#[test]
+fn an_interrupted_move_out_of_the_data_directory_keeps_the_commits_in_the_wal() {
+    // What a move to another volume has copied, in this order, before it removes the source.
+    for copied in [&[][..], &["app.db-wal"], &["app.db-wal", "app.db"]] {
+        let mut log = Log::new();
+        let store = log.open(State::default());
+        log.commit(&[2, 3]);
+        log.apply(&store);
+        assert_eq!(store.sync(), log.state.index);
+        let source = store.places().private_path(NAME, "db");
+        let source_wal = store.places().private_path(NAME, "db-wal");
+        drop(store);
+        for (name, path) in [("app.db", &source), ("app.db-wal", &source_wal)] {
+            let in_place = log.dir.path().join(name);
+            fs::rename(&in_place, path).unwrap();
+            if copied.contains(&name) {
+                fs::copy(path, &in_place).unwrap();
+            }
+        }
+
+        let store = log.open(log.state);
+        let moved = Image::of(&mut store.snapshot(NAME).unwrap().unwrap().0).unwrap();
+        assert!(moved == log.image, "after copying {copied:?}");
+        assert!(!source.exists());
+        assert!(!source_wal.exists());
+    }
+}
+
+#[test]
+fn the_log_does_not_rebuild_a_file_on_the_empty_mount_point_of_its_volume() {
+    for was_mount_point in [false, true] {
+        let mut log = Log::new();
+        let store = log.open(State::default());
+        log.apply(&store);
+        let paths = store.places().paths(NAME);
+        let mut checksums = fs::read(&paths.checksums).unwrap();
+        drop(store);
+        // The machine restarts with a load in its log that it has not applied, and without the file.
+        log.load(512);
+        _ = fs::remove_file(paths.checksums.with_file_name("synced"));
+        checksums[ORIGIN].copy_from_slice(&origin_in_earlier_boot(was_mount_point));
+        fs::write(&paths.checksums, checksums).unwrap();
+        fs::remove_file(&paths.database).unwrap();
+
+        let store = log.open_with_log(State::default(), log.state.index);
+        log.apply(&store);
+        assert_eq!(paths.database.exists(), !was_mount_point);
+    }
+}
+
+/// The record at [`ORIGIN`], for a file whose folder was a mount point or an ordinary folder.
+fn origin_in_earlier_boot(was_mount_point: bool) -> Vec<u8> {
+    let boot = 1u64;
+    let mount_level = u64::from(was_mount_point);
+    let mut record = [boot.to_le_bytes(), mount_level.to_le_bytes()].concat();
+    record.extend(xxh3_64(&record).to_le_bytes());
+    record
 }
 
 fn check_restored_without_wal(log: &Log) {
