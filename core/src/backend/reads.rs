@@ -76,14 +76,15 @@ impl Backend {
     pub(crate) fn is_caught_up(&self, options: &ReadOptions, after: u64) -> bool {
         let level = self.level(options);
         let shared = self.shared();
-        let verdict = match self.route() {
+        // `None` leaves the decision to the shared memory.
+        let node_answer = match self.route() {
             Route::Local(node) => node.is_current(level, options.max_staleness),
             // The owner knows the age of the data, and the cause of its failure.
             Route::Remote(_) => {
                 (options.max_staleness.is_some() || shared.has_failed()).then_some(false)
             }
         };
-        let is_current = verdict.unwrap_or_else(|| match level {
+        let is_current = node_answer.unwrap_or_else(|| match level {
             Consistency::None | Consistency::Session => true,
             Consistency::Acknowledged => shared.is_fresh(),
             Consistency::Linearizable => false,
@@ -97,8 +98,8 @@ impl Backend {
     }
 
     fn required(&self, level: Consistency, after: u64) -> u64 {
-        let forgets = level == Consistency::None || InjectedBug::ForgetSession.is_active();
-        if forgets { after } else { after.max(self.position()) }
+        let ignores_session = level == Consistency::None || InjectedBug::ForgetSession.is_active();
+        if ignores_session { after } else { after.max(self.position()) }
     }
 
     /// Waits until a snapshot meets `options` and includes the log index `after`.
@@ -151,7 +152,7 @@ impl Backend {
         let level = self.level(options);
         let mut read = self.read(options, cancel.clone());
         self.catch_up(options, 0).await?;
-        // That may have waited beyond the default timeout, for a large commit.
+        // Catching up with a large commit may have used up the default timeout.
         if level == Consistency::Acknowledged && options.timeout.is_none() {
             read.deadline = self.deadline(None);
         }
@@ -160,7 +161,7 @@ impl Backend {
             self.sql.pool.query(database, statement, read),
         );
         match (answer.await.unwrap_or_else(|_| Err(timed_out())), self.route()) {
-            // A new connection needs an owner, and the link knows why there is none.
+            // If the process that owned the node is gone, report why instead.
             (Err(error), Route::Remote(node))
                 if matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Unavailable) =>
             {
@@ -179,7 +180,8 @@ impl Backend {
     ) -> Result<Option<Rows>> {
         self.check_open()?;
         if !self.is_caught_up(options, 0) {
-            // An event loop tries again asynchronously, and an error is counted then.
+            // A caller that must not block tries again asynchronously. That attempt counts the
+            // error.
             let refusal = match self.route() {
                 Route::Local(node) if may_block => {
                     node.refusal(self.level(options), options.max_staleness)

@@ -1,4 +1,4 @@
-//! Turns a first link into a client's handle, after comparing its options with the owner's.
+//! Builds a client's handle from its first connection to the owner, after comparing their options.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use crate::ipc::client::{Attachment, Dialer, Link, RemoteNode};
 use crate::ipc::protocol::Owner;
 use crate::local::LocalNode;
 
-/// `host` is the owner's handle for `Config::through_socket`, which closes with the client.
+/// `host` is set only in tests, where this process owns the node but connects through its socket
+/// (`Config::through_socket`). It is closed with the client.
 pub(super) async fn open(
     config: &Config,
     dialer: Arc<Dialer>,

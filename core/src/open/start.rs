@@ -37,7 +37,7 @@ pub(super) async fn start(
     let dir = config.dir().to_owned();
     _ = env::blocking::run(move || Scratch::remove_abandoned(&dir)).await;
     let has_just_imported = !had_imported && core.is_founder() && has_accepted_import(config.dir());
-    // A restarted node may still be replaying its log, which the check would wait for.
+    // The warnings are skipped while the node replays its log, because they would wait for that.
     if has_just_imported && !core.replica.is_behind() {
         log_load_warnings(&Backend::local(node.clone())).await;
     }

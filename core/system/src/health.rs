@@ -1,7 +1,7 @@
 //! [`Health`]: recoverable conditions of this replica, during which Raft keeps running.
 //!
-//! A full disk or a damaged system database pauses applying, and never becomes the result of a
-//! request.
+//! A full disk or a damaged system database pauses applying, and is never recorded as the result
+//! of a log entry.
 
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::error::{Error, ErrorCode, Result};

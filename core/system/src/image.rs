@@ -21,7 +21,8 @@ use crate::storage::errors::{damaged, disk_error};
 /// The bytes that are read at once from a whole image.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Drop it promptly: it delays flushes, and it ends once too many changes wait for one.
+/// The system database is not flushed while an image exists, so drop it promptly. If too many
+/// changes wait for a flush, the image ends and its reads fail.
 #[derive(Clone)]
 pub struct Image(Arc<Pinned>);
 
@@ -68,7 +69,8 @@ impl Image {
         self.0.len
     }
 
-    /// The pages in the `len` bytes from `offset` on, fewer at the end of the image. Blocks.
+    /// The pages in the `len` bytes from `offset` on, fewer at the end of the image. Both numbers
+    /// must be multiples of the page size. Blocks.
     ///
     /// # Errors
     /// `BUSY_LIMIT` if the image has ended; `CORRUPTION_DATABASE` if a page fails its checksum,

@@ -11,10 +11,10 @@ use crate::store::database::{Database, FileState, Seen};
 use crate::store::disk::stamp_at;
 use crate::writer::Writer;
 
-/// A database without users is sealed after this long without a commit, and closed unless it stays
-/// locked.
+/// A database without connections is closed after this long without use. If it must stay locked
+/// against other programs, it is [sealed](Ending::Sealed) instead.
 const IDLE_TIME: Duration = Duration::from_secs(5);
-/// One with users is checkpointed after this long.
+/// A database with connections is checkpointed after this long without use.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
 /// How a sync leaves a file.
@@ -75,15 +75,17 @@ impl Replicas {
         let ending = choose_ending(&file);
         // An application that knows nothing of the WAL may copy the file.
         let is_quiet = file.used.is_some_and(|used| env::since(used) >= QUIET_TIME);
-        let merges = is_quiet && file.writer.as_deref().is_some_and(Writer::has_unmerged_frames);
-        let has_work = is_dirty || merges || ending != Ending::Unchanged;
+        let needs_checkpoint =
+            is_quiet && file.writer.as_deref().is_some_and(Writer::has_unmerged_frames);
+        let has_work = is_dirty || needs_checkpoint || ending != Ending::Unchanged;
         if has_problem || !has_work {
             return Ok(());
         }
 
         // A checkpoint would write into whatever another program has left.
         self.notice_changes_if_open(database, &mut file);
-        // Read before the update, which then includes it. Later commits wait for the next sync.
+        // Read this index before the update, so that the file is sure to include it. Later commits
+        // wait for the next sync.
         let last_index = database.history.lock().unsynced.last().map(|last| last.state.index);
         let used = file.used;
         self.update(database, &mut file)?;
@@ -91,18 +93,18 @@ impl Replicas {
         file.used = used;
         file.is_evicted = false;
 
-        let is_replica = file.position().is_some();
-        if is_replica && is_dirty {
+        let has_log_position = file.position().is_some();
+        if has_log_position && is_dirty {
             self.on_writer(database, &mut file, Writer::sync)?;
         }
         if let Some(last_index) = last_index {
             database.history.lock().set_synced(last_index);
         }
-        if is_replica && merges {
+        if has_log_position && needs_checkpoint {
             self.on_writer(database, &mut file, Writer::checkpoint)?;
         }
         match ending {
-            Ending::Sealed if is_replica => {
+            Ending::Sealed if has_log_position => {
                 _ = self.on_writer(database, &mut file, Writer::seal)?
             }
             Ending::Closed => self.close(database, &mut file),
@@ -126,11 +128,11 @@ impl Replicas {
             self.status.stop_if_fatal(&error.into());
         }
         file.seen = stamp_at(&path).zip(file.seen).map(|(stamp, seen)| Seen { stamp, ..seen });
-        // The next database may then stay locked.
+        // This makes room for another idle database to stay open and locked.
         self.open.remove(database);
     }
 
-    /// Whether a later sync would checkpoint or close an open file. This does not block.
+    /// Whether a later sync may checkpoint or close an open file. This does not block.
     pub(in crate::store) fn has_unsettled_files(&self) -> bool {
         self.open_databases().any(|database| {
             let is_unused = !database.has_users();
