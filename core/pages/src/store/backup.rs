@@ -26,9 +26,10 @@ use crate::proto::{
 use crate::writer::Writer;
 
 /// The first bytes of the stream.
-pub const BACKUP_MAGIC: &[u8; 16] = b"Quorumlite pages";
+const BACKUP_MAGIC: &[u8; 16] = b"Quorumlite pages";
 
-/// A store that is being restored into the data directory, where its databases have no places yet.
+/// A store that is being restored. Its files are in the data directory, and move to the
+/// application's paths when the node opens them.
 pub struct Restoration {
     store: Store,
 }
@@ -98,12 +99,17 @@ impl Restoration {
         Ok(Restoration { store })
     }
 
-    /// Starts with what [`Store::export`] has written. `input` is then just after that.
+    /// Restores the stream that [`Store::export`] has written, and leaves `input` at the first byte
+    /// after it.
     ///
     /// # Errors
     /// `Corruption` if the stream is damaged; disk errors.
     pub fn import(dir: &Path, input: &mut impl Read) -> Result<Restoration> {
-        input.read_exact(&mut [0; BACKUP_MAGIC.len()]).map_err(unreadable)?;
+        let mut magic = [0; BACKUP_MAGIC.len()];
+        input.read_exact(&mut magic).map_err(unreadable)?;
+        if magic != *BACKUP_MAGIC {
+            return Err(unreadable("its pages are in an unknown format"));
+        }
         let restoration = Restoration::new(dir, read_part(input)?.index)?;
         loop {
             let part = read_part(input)?;
@@ -129,7 +135,7 @@ impl Restoration {
     }
 
     /// Makes `file`, which is in WAL mode and in the data directory, the database `name` at the log
-    /// index at which this has started. `had_wal` is its own choice of journal mode.
+    /// index at which this has started. `had_wal` says whether the original file used WAL mode.
     ///
     /// # Errors
     /// Those of [`Writer::open`].

@@ -54,7 +54,7 @@ use std::time::Duration;
 
 use quorumlite_base::error::{Error, Result};
 
-pub use self::backup::{BACKUP_MAGIC, Restoration};
+pub use self::backup::Restoration;
 use self::catalog::Catalog;
 pub use self::check::{check_file, file_index, find_unlogged_file, sync_file};
 pub use self::database::User;

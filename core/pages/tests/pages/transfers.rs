@@ -137,7 +137,7 @@ fn a_resumed_transfer_does_not_fetch_its_pages_again() {
 }
 
 #[test]
-fn an_export_restores_the_same_pages_and_a_truncated_one_is_refused() {
+fn an_export_restores_the_same_pages_and_a_truncated_or_foreign_one_is_refused() {
     let (source, _source_dir) = open_with_data();
     source.sync();
     let mut stream = Vec::new();
@@ -157,4 +157,8 @@ fn an_export_restores_the_same_pages_and_a_truncated_one_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let truncated = Restoration::import(dir.path(), &mut &stream[..stream.len() - 1]);
     assert!(truncated.is_err_and(|error| error.message().contains("the backup cannot be read")));
+
+    stream[0] ^= 1;
+    let foreign = Restoration::import(dir.path(), &mut &stream[..]);
+    assert!(foreign.is_err_and(|error| error.message().contains("an unknown format")));
 }
