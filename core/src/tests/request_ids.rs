@@ -1,13 +1,15 @@
 //! Request IDs that a client creates, and that outlive a run of the node.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
+use quorumlite_base::testing::free_address;
 use quorumlite_cluster::{Caller, ExternalId, Write};
 use quorumlite_sqlite::Origin;
 use quorumlite_system::CommandResult;
 
-use super::TEST_TIMEOUT;
-use crate::{Config, Node, Statement};
+use super::{TEST_TIMEOUT, close, member};
+use crate::{Config, ErrorCode, Node, Statement};
 
 const INSERT: &str = "INSERT INTO t VALUES (1)";
 const ID: ExternalId = ExternalId { client: 7, sequence: 1, acked_below: 1, resent: false };
@@ -68,4 +70,27 @@ async fn resolving_reports_a_lock_that_the_application_lost() {
     let resolved = resolve(&node).await.unwrap_err();
     assert_eq!((resolved.code().as_str(), resolved.message()), ("LOCK_LOST", first.message()));
     node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_lost_its_directory_does_not_deny_an_earlier_attempt() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = free_address();
+    let lost = member(dir.path(), "n1", &first, &[]).await;
+    let two = member(dir.path(), "n2", &free_address(), &[&first]).await;
+    let three = member(dir.path(), "n3", &free_address(), &[&first]).await;
+    lost.close().await.unwrap();
+    let empty = member(&dir.path().join("empty"), "n1", &first, &[]).await;
+    let began = Instant::now();
+    while empty.core_for_test().replica.check_not_claimed().is_ok() {
+        assert!(began.elapsed() < TEST_TIMEOUT, "the old cluster has not called");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+
+    let first_attempt = write(&empty, INSERT, ID).await.unwrap_err();
+    assert_eq!(first_attempt.code(), ErrorCode::ForbiddenCluster);
+    assert!(!first_attempt.maybe_applied());
+    assert!(write(&empty, INSERT, RESENT).await.unwrap_err().maybe_applied());
+    assert!(resolve(&empty).await.unwrap_err().maybe_applied());
+    close([empty, two, three]).await;
 }

@@ -49,8 +49,8 @@ impl Request {
         Request { method, body, timeout: MAX_ATTEMPT, run_until: None }
     }
 
-    /// The body of an attempt that takes up to `timeout`. Each tells the leader how much time is
-    /// left by then. Protobuf merges messages that follow each other.
+    /// The body of an attempt that takes up to `timeout`. The remaining times are appended as a
+    /// second message. Protobuf merges the two, so the body need not be encoded again.
     pub(super) fn body(&self, timeout: Duration) -> Bytes {
         let Some(run_until) = self.run_until else { return self.body.clone() };
         let timeout_ms = timeout.as_millis() as u64;
@@ -73,8 +73,8 @@ impl Request {
 /// The outcome of one attempt.
 pub(super) enum Attempt<T> {
     Done(Result<T>),
-    /// Nothing was sent, or it was certainly not executed.
-    NotSent(Error),
+    /// It was not sent, or the leader has refused it for now.
+    NotExecuted(Error),
     /// It may have been executed.
     Unknown(Error),
 }
@@ -120,7 +120,9 @@ impl Router {
             if let Some(e) = self.replica.stopped().or_else(|| self.replica.removed()) {
                 return Err(if *has_unknown_attempt { stopped_maybe_applied(&e) } else { e });
             }
-            self.replica.check_not_claimed()?;
+            if let Err(e) = self.replica.check_not_claimed() {
+                return Err(if *has_unknown_attempt { e.with_effect(Effect::Unknown) } else { e });
+            }
             let leader = self.consensus.leadership.leader_address();
             if leader != last_leader {
                 failures = 0;
@@ -128,6 +130,7 @@ impl Router {
             }
             let attempt = match (uplink, leader) {
                 (Some((uplink, began)), _) => {
+                    // Only a request that has had no effect may fail early for being offline.
                     let began = (!*has_unknown_attempt).then_some(began);
                     Box::pin(self.send_up(uplink, began, deadline, &request, &decode)).await
                 }
@@ -144,7 +147,7 @@ impl Router {
                         _ => Attempt::Unknown(no_answer(&id)),
                     }
                 }
-                (None, None) => Attempt::NotSent(self.replica.no_leader()),
+                (None, None) => Attempt::NotExecuted(self.replica.no_leader()),
             };
             let last_error = match attempt {
                 // A permanent error now does not mean that earlier attempts had no effect.
@@ -154,15 +157,15 @@ impl Router {
                 {
                     return Err(stopped_maybe_applied(&e));
                 }
-                // Nor does a rejection before proposal (it has no index). A retry may find the
-                // earlier result.
+                // An error without a log index shows only that this attempt had no effect. A retry
+                // may find the result of the earlier one.
                 Attempt::Done(Err(e))
                     if *has_unknown_attempt && is_write(request.method) && e.index().is_none() =>
                 {
                     e
                 }
                 Attempt::Done(result) => return result,
-                Attempt::NotSent(e) => e,
+                Attempt::NotExecuted(e) => e,
                 Attempt::Unknown(e) => {
                     *has_unknown_attempt = true;
                     e
@@ -291,7 +294,7 @@ pub(super) fn outcome<T>(
 ) -> Attempt<T> {
     match sent {
         Ok(body) => Attempt::Done(decode(body)),
-        Err(CallError::NotSent(e)) => Attempt::NotSent(e),
+        Err(CallError::NotSent(e)) => Attempt::NotExecuted(e),
         Err(CallError::Lost(e) | CallError::TimedOut(e)) => Attempt::Unknown(e),
         // If the leader has closed or failed, retry with the next one.
         Err(CallError::Remote(e)) => classify(Err(other_node_ended(node, e))),
@@ -326,7 +329,7 @@ fn other_node_ended(node: &str, e: Error) -> Error {
 fn classify<T>(result: Result<T>) -> Attempt<T> {
     match result {
         Err(e) if e.effect() == Effect::Unknown => Attempt::Unknown(e),
-        Err(e) if is_transient(&e) => Attempt::NotSent(e),
+        Err(e) if is_transient(&e) => Attempt::NotExecuted(e),
         done => Attempt::Done(done),
     }
 }

@@ -37,11 +37,11 @@ impl Router {
                 return Attempt::Done(Err(error));
             }
             uplink.wanted.notify_one();
-            return Attempt::NotSent(error);
+            return Attempt::NotExecuted(error);
         };
         if is_write(request.method) && uplink.state.borrow().is_copying {
             let reason = "this replica is fetching pages to catch up: retry when it has finished";
-            return Attempt::NotSent(not_ready(reason));
+            return Attempt::NotExecuted(not_ready(reason));
         }
         let member = &connection.link.peer.node_id;
         let (_, timeout) = request.limits(deadline);
@@ -75,7 +75,7 @@ impl Router {
         let sent = self.send(&leader, &address, deadline, &request, &Ok);
         match self.unless_replaced(&leader, &address, deadline, sent).await {
             Some(Ok(Attempt::Done(result))) => result,
-            Some(Ok(Attempt::NotSent(e))) => Err(not_relayed(&e)),
+            Some(Ok(Attempt::NotExecuted(e))) => Err(not_relayed(&e)),
             Some(Ok(Attempt::Unknown(e))) => Err(e.with_effect(Effect::Unknown)),
             _ => Err(replaced()),
         }

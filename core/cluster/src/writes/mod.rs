@@ -150,7 +150,6 @@ impl Writes {
         caller: Caller,
         deadline: Instant,
     ) -> CommandResult {
-        self.replica.check_not_claimed()?;
         let id = self.request_ids.begin_with(caller.id);
         let fence = caller.fence;
         let command =
@@ -227,7 +226,6 @@ impl Writes {
         unknown: &mut bool,
         deadline: Instant,
     ) -> Result<Vec<CommandResult>> {
-        self.replica.check_not_claimed()?;
         let run_until =
             deadline - (deadline.saturating_duration_since(env::now()) / 10).min(MAX_REPLY_TIME);
         let attempt = Attempt {
@@ -235,8 +233,9 @@ impl Writes {
             read_lease: self.acknowledger.read_lease.id(),
             is_first: false,
         };
-        // On the leader, the writes need not be encoded.
-        if self.replica.consensus.leadership.is_leader() {
+        // On the leader, the writes need not be encoded. The router reports a claimed node.
+        let is_leader = self.replica.consensus.leadership.is_leader();
+        if is_leader && self.replica.check_not_claimed().is_ok() {
             let me = self.replica.node_id();
             let router = &self.acknowledger.router;
             let attempt = Attempt { is_first: !*unknown, ..attempt };
