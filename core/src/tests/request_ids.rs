@@ -80,7 +80,12 @@ async fn a_node_that_has_lost_its_directory_does_not_deny_an_earlier_attempt() {
     let two = member(dir.path(), "n2", &free_address(), &[&first]).await;
     let three = member(dir.path(), "n3", &free_address(), &[&first]).await;
     lost.close().await.unwrap();
+    // Opening would fail if the old cluster called before it has finished.
+    two.suspend().await.unwrap();
+    three.suspend().await.unwrap();
     let empty = member(&dir.path().join("empty"), "n1", &first, &[]).await;
+    two.resume().await.unwrap();
+    three.resume().await.unwrap();
     let began = Instant::now();
     while empty.core_for_test().replica.check_not_claimed().is_ok() {
         assert!(began.elapsed() < TEST_TIMEOUT, "the old cluster has not called");
