@@ -46,8 +46,10 @@ fn install_internal(sqlite: &Connection) -> rusqlite::Result<()> {
     // The authorizer refuses it with a reason. This also covers the schema of a file from
     // elsewhere.
     for arguments in [1, 2] {
-        let refuse = |_: &mut Context<'_>| Err::<bool, _>(failure(ffi::SQLITE_AUTH));
-        sqlite.create_scalar_function("fts3_tokenizer", arguments, flags, refuse)?;
+        // The type of the closure's argument differs between the versions of rusqlite.
+        sqlite.create_scalar_function("fts3_tokenizer", arguments, flags, |_| {
+            Err::<bool, _>(failure(ffi::SQLITE_AUTH))
+        })?;
     }
     Ok(())
 }
