@@ -17,6 +17,8 @@ use crate::{order, passes};
 pub const MEMORY: usize = 64 << 20;
 /// The counter in the header that schema changes and `VACUUM` increase.
 const SCHEMA_COOKIE: std::ops::Range<usize> = 40..44;
+/// The fields of the header that belong to the application: `user_version` and `application_id`.
+const APPLICATION_FIELDS: [std::ops::Range<usize>; 2] = [60..64, 68..72];
 
 /// The table that each page of a database belongs to. It takes 14 bytes a page.
 ///
@@ -38,6 +40,8 @@ pub struct Written {
     pub tables: BTreeSet<String>,
     /// Whether any table, index, view or trigger was created, altered or dropped.
     pub schema: bool,
+    /// Whether `user_version` or `application_id` has changed.
+    pub header: bool,
 }
 
 impl TableMap {
@@ -97,6 +101,9 @@ impl TableMap {
             self.forest = Forest::default();
         }
         let has_new_cookie = self.first_page.get(SCHEMA_COOKIE) != first_page.get(SCHEMA_COOKIE);
+        let has_new_header = APPLICATION_FIELDS
+            .into_iter()
+            .any(|field| self.first_page.get(field.clone()) != first_page.get(field));
         // Every commit writes the header, so page 1 counts as written only if the rest differs.
         let has_new_schema_root = self.first_page.get(HEADER..) != first_page.get(HEADER..);
         self.first_page = first_page;
@@ -120,7 +127,15 @@ impl TableMap {
             }
         }
         self.forest.finish();
-        Ok(Difference { map: self, old_schema, old_format, tables, has_new_cookie, memory: MEMORY })
+        Ok(Difference {
+            map: self,
+            old_schema,
+            old_format,
+            tables,
+            has_new_cookie,
+            has_new_header,
+            memory: MEMORY,
+        })
     }
 
     /// Reads the schema of `new`, and returns the previous one, whose trees are now loose.
@@ -161,6 +176,7 @@ pub struct Difference<'a> {
     /// instead the top of the subtree that holds the changes, in both versions.
     tables: Vec<(usize, u32)>,
     has_new_cookie: bool,
+    has_new_header: bool,
     memory: usize,
 }
 
@@ -172,7 +188,7 @@ impl Difference<'_> {
 
     /// The tables that were written.
     pub fn written(&self) -> Written {
-        let mut written = Written::default();
+        let mut written = Written { header: self.has_new_header, ..Written::default() };
         let new = &self.map.schema;
         for (table, _) in &self.tables {
             let table = &new.objects[*table];

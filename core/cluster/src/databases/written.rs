@@ -180,7 +180,7 @@ impl Known {
         }
         let written = tracker.take(from, to).zip(self.map.as_mut());
         match written.map(|(written, map)| map.update(&mut pages, &written)) {
-            Some(Ok(written)) if !written.schema => {
+            Some(Ok(written)) if !written.schema && !written.header => {
                 self.state = Some(to);
                 self.steps.push_back((to.index, written.tables));
                 if self.steps.len() > HISTORY {
