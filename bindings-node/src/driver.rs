@@ -19,6 +19,12 @@ pub fn open_shared(options: OpenOptions) -> Call<ts::NativeNode> {
     })
 }
 
+/// The data directory that a path or a `quorumlite:` URL names.
+#[napi]
+pub fn data_directory(source: String) -> Call<String> {
+    Call::now(|| Ok(driver::apply_url(Config::new(source))?.dir().to_string_lossy().into_owned()))
+}
+
 /// Releases a node from `open_shared`. Further calls do nothing.
 #[napi]
 pub fn close_shared(node: &NativeNode) -> Call {

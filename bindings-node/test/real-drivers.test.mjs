@@ -55,6 +55,31 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
   const connect = (source, options) => new (evaluate(ours))(source, { timeout: 5000, ...options });
 
   describe(name, REAL_DRIVERS, () => {
+    test("an option of the node among those of the driver creates nothing", (t) => {
+      const dir = join(directory(t), "data");
+      for (const misplaced of [{ database: "ann" }, { listen: "127.0.0.1:0", secret: "s" }]) {
+        const message = new RegExp(`{ node: { ${Object.keys(misplaced).join(", ")} } }`);
+        assert.throws(() => connect(dir, misplaced), { name: "TypeError", message });
+      }
+      assert.equal(existsSync(dir), false);
+    });
+
+    test("a URL names the directory and the database", async (t) => {
+      const dir = join(directory(t), "data");
+      const node = await open(`quorumlite:${dir}`);
+      try {
+        await node.createDatabase("ann");
+        await (await node.database("ann")).execute("CREATE TABLE note(text)");
+        const db = connect(`quorumlite:${dir}?database=ann`, readOnly);
+        assert.deepEqual(column(db, "SELECT name FROM sqlite_schema WHERE name = 'note'"), [
+          "note",
+        ]);
+        db.close();
+      } finally {
+        await node.close();
+      }
+    });
+
     test("it is the real class, with all of SQLite and our functions", (t) => {
       const db = connect(":memory:");
       t.after(() => db.close());

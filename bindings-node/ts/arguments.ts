@@ -388,6 +388,18 @@ export function config(dir: unknown, v: unknown): object {
   return { dir: directory(dir), ...checkGroup("Config", options(v, "node", namesOf("Config"))) };
 }
 
+/** A real driver ignores options that it does not know, so it would not report one of the node. */
+export function refuseNodeOptions(driverOptions: object | undefined): void {
+  const misplaced = Object.entries(driverOptions ?? {})
+    .filter(([name, value]) => value !== undefined && name !== "consistency")
+    .map(([name]) => name)
+    .filter((name) => namesOf("Config").includes(name))
+    .join(", ");
+  if (misplaced) {
+    throw new TypeError(`put the options of the node under 'node': { node: { ${misplaced} } }`);
+  }
+}
+
 /** The directory and the options of `open`. */
 export function openOptions(
   dir: unknown,

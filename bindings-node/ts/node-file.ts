@@ -35,6 +35,11 @@ function loadVfs(scratch: Connection): void {
   }
 }
 
+function exists(source: string): boolean {
+  const dir = unwrap(native.dataDirectory(source));
+  return dir === ":memory:" || existsSync(dir);
+}
+
 /** A node's database file. The node stays open until `release`, or until this is garbage collected. */
 export class NodeFile {
   /** The path for the driver. */
@@ -45,6 +50,7 @@ export class NodeFile {
 
   /** Blocks until the node in the directory `source` is open. An open node is borrowed. */
   constructor(source: string | Node, options: FileOptions | undefined, mustExist: boolean) {
+    check.refuseNodeOptions(options);
     const consistency = check.optional(options?.consistency, "consistency", check.text);
     let chosen = options?.node?.consistency;
     this.#isBorrowed = source instanceof Node;
@@ -52,7 +58,7 @@ export class NodeFile {
       if (options?.node) throw new TypeError("the node is already open: omit the 'node' option");
       this.#node = nativeOf(source);
       chosen = chosenConsistency.get(this.#node);
-    } else if (mustExist && source !== ":memory:" && !existsSync(source)) {
+    } else if (mustExist && !exists(source)) {
       // The driver then fails with its own error.
       this.path = source;
       return;

@@ -36,6 +36,7 @@ pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>, shared: bool) -> PyResu
     #[cfg(feature = "http")]
     quorumlite_http::install();
     let config = generated::config(options)?;
+    let config = quorumlite::driver::apply_url(config).map_err(|e| to_py(py, e))?;
     if shared
         && !process.stopping()
         && let Some(node) = SharedNode::try_get(&config)

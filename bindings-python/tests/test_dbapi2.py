@@ -104,6 +104,40 @@ def test_a_url_names_a_directory_and_its_options(tmp_path: Path) -> None:
         assert "hidden" not in str(caught.value)
 
 
+def test_a_url_and_an_option_must_agree(tmp_path: Path) -> None:
+    url = f"quorumlite:{tmp_path}/data?node_id=n7"
+    with pytest.raises(sqlite3.OperationalError, match="node_id has one value in the URL"):
+        dbapi2.connect(url, node_id="n8")
+    assert not (tmp_path / "data").exists()
+    dbapi2.connect(url, node_id="n7").close()
+
+
+def test_a_node_does_not_show_the_secret_of_its_url(tmp_path: Path) -> None:
+    with quorumlite.open(f"quorumlite:{tmp_path}?listen=127.0.0.1:0&secret=hidden") as node:
+        assert node.status().address is not None
+        assert "hidden" not in repr(node)
+
+
+def test_opentelemetry_traces_a_connection(tmp_path: Path) -> None:
+    instrumentor = import_or_skip("opentelemetry.instrumentation.sqlite3").SQLite3Instrumentor()
+    from opentelemetry.sdk.trace import TracerProvider
+    from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+    from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+
+    exporter = InMemorySpanExporter()
+    provider = TracerProvider()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    instrumentor.instrument(tracer_provider=provider)
+    try:
+        with closing(dbapi2.connect(tmp_path / "data")) as db:
+            db.cursor().execute("CREATE TABLE t(a)")
+    finally:
+        instrumentor.uninstrument()
+    assert [span.name for span in exporter.get_finished_spans()] == ["CREATE"]
+    with quorumlite.open(tmp_path / "data") as node:
+        assert len(node.query("SELECT * FROM t")) == 0
+
+
 @pytest.mark.usefixtures("node")
 def test_a_file_uri_keeps_its_parameters(tmp_path: Path) -> None:
     uri = (tmp_path / "node").as_uri()

@@ -123,3 +123,22 @@ def test_url_options_get_their_types() -> None:
     options = engine.dialect.create_connect_args(engine.url)[1]
     found = [options[name] for name in ("join", "announce", "socket", "voters", "failure_domain")]
     assert found == [["a:1", "b:2", "c:3"], True, False, 3, "a b+"]
+
+
+def test_engines_share_an_in_memory_database_by_name() -> None:
+    url = "sqlite+quorumlite:///file:engines?mode=memory&cache=shared&uri=true"
+    engines = [sqlalchemy.create_engine(url, poolclass=sqlalchemy.QueuePool) for _ in range(2)]
+    with engines[0].begin() as connection:
+        connection.exec_driver_sql("CREATE TABLE t(a)")
+    assert sqlalchemy.inspect(engines[1]).get_table_names() == ["t"]
+    for engine in engines:
+        engine.dispose()
+
+
+def test_an_engine_shares_a_member_that_this_process_has_open(tmp_path: Path) -> None:
+    with quorumlite.open(tmp_path, listen="127.0.0.1:0", secret="a secret") as node:
+        engine = sqlalchemy.create_engine(f"sqlite+quorumlite:///{tmp_path}")
+        with engine.begin() as connection:
+            connection.exec_driver_sql("CREATE TABLE t(a)")
+        assert len(node.query("SELECT * FROM t")) == 0
+        engine.dispose()

@@ -20,7 +20,7 @@ ODD_NAMES = [
     "new\nline",
     "quo'te\"",
     "per%20cent?mode=ro&vfs=none#part",
-    "file:name?mode=rw",
+    "./file:name?mode=rw",
     "-dash",
     "there/../and/back",
     "n" * 255,

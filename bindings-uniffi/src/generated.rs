@@ -323,6 +323,7 @@ impl TryFrom<Config> for quorumlite::Config {
         if let Some(v) = seconds("failure_timeout", from.failure_timeout)? {
             out = out.failure_timeout(v);
         }
+        let out = quorumlite::driver::apply_url(out)?;
         out.validate()?;
         Ok(out)
     }

@@ -66,6 +66,9 @@ pub struct Owner {
     /// The database of a handle whose options name none.
     #[prost(string, tag = "11")]
     pub database: ::prost::alloc::string::String,
+    /// What a successor uses in place of the options that it omits. Absent if the owner is `exclusive`.
+    #[prost(message, optional, tag = "12")]
+    pub node_options: ::core::option::Option<::quorumlite_cluster::proto::NodeOptions>,
 }
 /// An option of `open`. Its value may be a secret.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -58,6 +58,7 @@ class Copies:
             for option in options:
                 yield self._assign(struct, option, common | values)
             if struct is CONFIG:
+                yield f"let out = {self.core}::driver::apply_url(out)?;"
                 yield "out.validate()?;"
             yield "Ok(out) }}"
 

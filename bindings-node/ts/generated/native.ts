@@ -13,6 +13,7 @@ export interface Native {
   check(dir: string): Pending<CheckReport>;
   recoverLostQuorum(dir: string): Pending<Recovery>;
   openShared(options: OpenOptions): Outcome<NativeNode>;
+  dataDirectory(source: string): Outcome<string>;
   closeShared(node: NativeNode): Outcome<void>;
   driverFile(node: NativeNode, consistency: string | undefined): Outcome<[string, string]>;
   driverConsistency(node: NativeNode): string;

@@ -52,7 +52,7 @@ def connect(
         if not isinstance(database, (Node, AsyncNode)):
             database = os.fsdecode(database) or ":memory:"
             if database.startswith("quorumlite:"):
-                options = url_options(database) | options
+                options = _add_url_options(database, options)
                 database = str(options.pop("dir"))
             elif arguments["uri"] and database.startswith("file:"):
                 database, query = _split_uri(database)
@@ -68,7 +68,7 @@ def connect(
     target = f"{Path(path).as_uri()}?{query}" if query else path
     connection: sqlite3.Connection = sqlite3.connect(target, **arguments)
     # Any other VFS ignores the PRAGMA, and would write without replication.
-    if not sqlite3.Cursor(connection).execute(pragma).fetchall():
+    if not sqlite3.Cursor(_unwrap(connection)).execute(pragma).fetchall():
         connection.close()
         raise _refused(f"SQLite has opened {path!r} without Quorumlite: remove vfs from the URI")
     connection.create_function("quorumlite_node", 0, share)
@@ -77,13 +77,31 @@ def connect(
 
 def url_options(url: str) -> dict[str, Any]:
     """Return the options of ``connect`` that a ``quorumlite:`` URL has, and its ``dir``."""
-    base, _, query = url.partition("?")
-    pairs = [pair.partition("=") for pair in query.split("&")]
-    own = {name: text for name, _, text in pairs if name in ("consistency", "transaction_mode")}
-    rest = "&".join("".join(pair) for pair in pairs if pair[0] not in own)
-    options = _quorumlite.parse_url(f"{base}?{rest}") | own
+    options = _quorumlite.parse_url(url)
     # In `sqlite3.connect`, `database` is the name of the first argument.
     return {"db" if name == "database" else name: value for name, value in options.items()}
+
+
+def _add_url_options(url: str, options: dict[str, Any]) -> dict[str, Any]:
+    from_url = url_options(url)
+    for name, value in from_url.items():
+        if _as_in_url(options.get(name)) not in (None, value):
+            message = f"{name} has one value in the URL and another as an option: omit one"
+            raise OperationalError(message, kind="Config", code="CONFIG_INVALID")
+    return options | from_url
+
+
+def _as_in_url(value: Any) -> Any:
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    return list(value) if isinstance(value, tuple) else value
+
+
+def _unwrap(connection: Any) -> Any:
+    """Return the real connection behind the proxies of tracers, such as OpenTelemetry's."""
+    while hasattr(connection, "__wrapped__"):
+        connection = connection.__wrapped__
+    return connection
 
 
 def _split_uri(uri: str) -> tuple[str, str]:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @expand_options
 def open(dir: Path, **options: Unpack[Options]) -> Node:
-    """Open a node in the data directory ``dir``.
+    """Open a node in the data directory ``dir``, which may be a ``quorumlite:`` URL.
 
     Without ``listen`` the node is standalone and does not use the network. If any process already
     has the directory open, the result is another handle on the same node. When the process that

@@ -15,6 +15,7 @@ from urllib.parse import urlencode
 from sqlalchemy.dialects.sqlite.aiosqlite import AsyncAdapt_aiosqlite_dbapi, SQLiteDialect_aiosqlite
 from sqlalchemy.dialects.sqlite.pysqlite import SQLiteDialect_pysqlite
 from sqlalchemy.engine import URL
+from sqlalchemy.util import asbool
 
 from . import aio, dbapi2
 from ._driver import url_options
@@ -23,6 +24,8 @@ from ._errors import ConfigError
 _SQLITE3_OPTIONS = frozenset(
     ("cached_statements", "check_same_thread", "detect_types", "isolation_level", "timeout", "uri")
 )
+# The parameters of a ``file:`` URI: https://www.sqlite.org/uri.html
+_URI_PARAMETERS = frozenset(("cache", "immutable", "mode", "modeof", "nolock", "psow", "vfs"))
 
 
 class Dialect(SQLiteDialect_pysqlite):
@@ -50,7 +53,10 @@ class Dialect(SQLiteDialect_pysqlite):
             )
         if url.host or url.port or url.username:
             raise ConfigError("the URL must name a local directory, without a host or user")
-        theirs = {name: value for name, value in url.query.items() if name in _SQLITE3_OPTIONS}
+        names = _SQLITE3_OPTIONS
+        if asbool(url.query.get("uri", False)):
+            names |= _URI_PARAMETERS
+        theirs = {name: value for name, value in url.query.items() if name in names}
         plain = URL.create(url.drivername, database=url.database, query=theirs)
         arguments, options = super().create_connect_args(plain)
         ours = url_options(

@@ -50,7 +50,7 @@ impl NodeConnection {
                           and --consistency";
             return Err(in_use.context(reason).into());
         }
-        // The command lacks the application's options, so it must never take over.
+        // A command that took over would keep the application from becoming the owner again.
         NodeConnection::open(options.config(dir)?.client_only(true))
     }
 

@@ -69,6 +69,11 @@ impl NodeOptions {
     /// As [`NodeOptions::config`], with another `role`.
     pub fn config_as(&self, dir: &Path, role: Option<Role>) -> Result<Config> {
         let mut config = self.flags.add_to(Config::new(dir));
+        if config.url.is_some() {
+            let message = "the command needs a data directory and flags, not a URL. If a folder \
+                           really has this name, put ./ before it";
+            return Err(quorumlite::Error::invalid(message));
+        }
         if let Some(secret) = self.secret()? {
             config = config.secret(secret);
         }

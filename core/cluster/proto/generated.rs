@@ -292,6 +292,125 @@ impl Standing {
         }
     }
 }
+/// The fields have the meaning of the options of `open`. Paths are absolute.
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct NodeOptions {
+    /// Absent on a standalone node.
+    #[prost(message, optional, tag = "1")]
+    pub network: ::core::option::Option<NetworkOptions>,
+    #[prost(message, optional, tag = "2")]
+    pub http: ::core::option::Option<HttpOptions>,
+    #[prost(message, optional, tag = "3")]
+    pub backups: ::core::option::Option<BackupOptions>,
+    #[prost(message, optional, tag = "4")]
+    pub webhooks: ::core::option::Option<WebhookOptions>,
+    #[prost(bool, tag = "5")]
+    pub read_leases: bool,
+    #[prost(uint64, optional, tag = "6")]
+    pub max_database_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "7")]
+    pub max_log_bytes: u64,
+    #[prost(uint64, tag = "8")]
+    pub check_interval_ns: u64,
+    #[prost(uint64, tag = "9")]
+    pub failure_timeout_ns: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NetworkOptions {
+    #[prost(string, optional, tag = "1")]
+    pub listen: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "2")]
+    pub advertise: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub join: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub peers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "5")]
+    pub secret: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "6")]
+    pub accepted_secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "7")]
+    pub token: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "8")]
+    pub ca: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "9")]
+    pub cert: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "10")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "11")]
+    pub insecure: bool,
+    #[prost(bool, tag = "12")]
+    pub announce: bool,
+    #[prost(bool, tag = "13")]
+    pub is_learner: bool,
+    #[prost(bool, tag = "14")]
+    pub keeps_role: bool,
+    #[prost(string, tag = "15")]
+    pub failure_domain: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HttpOptions {
+    #[prost(string, optional, tag = "1")]
+    pub address: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "2")]
+    pub advertise: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub users: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "4")]
+    pub allow_anonymous: bool,
+    #[prost(string, optional, tag = "5")]
+    pub cert: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "6")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "7")]
+    pub client_ca: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "8")]
+    pub origins: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "9")]
+    pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "10")]
+    pub stored_values: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupOptions {
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub options: ::prost::alloc::vec::Vec<NamedValue>,
+    #[prost(string, optional, tag = "3")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "4")]
+    pub interval_ns: u64,
+    #[prost(uint64, tag = "5")]
+    pub continuous_ns: u64,
+    #[prost(uint32, tag = "6")]
+    pub keep: u32,
+    #[prost(bool, tag = "7")]
+    pub only_if_changed: bool,
+    #[prost(bool, tag = "8")]
+    pub timestamped: bool,
+    #[prost(bool, tag = "9")]
+    pub compress: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WebhookOptions {
+    #[prost(message, repeated, tag = "1")]
+    pub credentials: ::prost::alloc::vec::Vec<NamedValue>,
+    #[prost(string, optional, tag = "2")]
+    pub ca: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub cert: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "4")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedValue {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OutboxRecord {
     #[prost(message, optional, tag = "1")]

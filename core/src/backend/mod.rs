@@ -56,6 +56,8 @@ pub(crate) struct Sql {
     pub(crate) has_token: bool,
     /// Whether the handle was opened with a timeout, which then also applies to drivers.
     pub(crate) has_timeout: bool,
+    /// The level in the handle's URL, which also applies to drivers.
+    pub(crate) url_consistency: Option<Consistency>,
     /// Its transactions may create the database.
     pub(crate) creates_database: bool,
 }
@@ -218,6 +220,7 @@ impl Sql {
             fence: None,
             has_token,
             has_timeout: false,
+            url_consistency: None,
             creates_database: false,
         })
     }

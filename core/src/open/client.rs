@@ -30,7 +30,7 @@ pub(super) async fn open(
         if node.owned().is_none() {
             compare(config, link.owner()).await?;
         }
-        takeover::spawn(config.clone(), attachment, eligibility);
+        takeover::spawn(config.clone(), attachment, node.pool().mount().clone(), eligibility);
         node.refresh_status().await
     };
     if let Err(error) = ready.await {
@@ -51,7 +51,7 @@ async fn compare(config: &Config, owner: &Owner) -> Result<()> {
         return Err(wrong_node_id(config.dir(), &owner.node_id, wanted));
     }
     check_import_file(config).await?;
-    let differing = differing_options(config, owner);
+    let differing = differing_options(&takeover::inherit(config, owner, true), owner);
     if differing.contains(&"token") {
         config.refuse_token()?;
     }

@@ -22,7 +22,7 @@ use quorumlite_system::Fence;
 use takeover::{Eligibility, POLL_INTERVAL, RELEASE_WAIT, is_still_held};
 use tokio_util::sync::CancellationToken;
 
-use crate::api::driver::close_obstructing;
+use crate::api::driver::{apply_url, close_obstructing};
 use crate::api::node::Node;
 use crate::ipc::client::Dialer;
 use crate::local::LocalNode;
@@ -60,6 +60,7 @@ impl Node {
     /// directory is damaged.
     pub fn open(config: Config) -> impl Future<Output = Result<Node>> + Send {
         boxed(async move {
+            let config = apply_url(config)?;
             config.validate()?;
             // Spawn a task, so that a half-opened directory is closed even if the caller cancels.
             let abandoned = CancellationToken::new();
@@ -76,8 +77,12 @@ impl Node {
 async fn open_database(config: Config, abandoned: CancellationToken) -> Result<Node> {
     let name = config.database.clone();
     let has_timeout = config.has_timeout;
+    let url_consistency = config.has_url_consistency.then_some(config.consistency);
     let node = boxed(open(config, abandoned)).await?;
-    let node = Node::on(node.backend.with(|sql| sql.has_timeout = has_timeout));
+    let node = Node::on(node.backend.with(|sql| {
+        sql.has_timeout = has_timeout;
+        sql.url_consistency = url_consistency;
+    }));
     let Some(name) = name else { return Ok(node) };
     if let Err(error) = node.check_exists(&name).await {
         return node.close().await.and(Err(error));

@@ -12,9 +12,11 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::folder::{FileId, replaced};
 use quorumlite_cluster::config::{Config, Ports};
 use quorumlite_cluster::{StoredIdentity, hex};
+use quorumlite_vfs::Mount;
 
 use super::instance::Instance;
 use super::start::start;
+use crate::api::http;
 use crate::ipc::client::{Attachment, Link};
 use crate::ipc::protocol::Owner;
 use crate::local::LocalNode;
@@ -25,7 +27,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long an error is retried if [`is_still_held`] applies.
 pub(super) const RELEASE_WAIT: Duration = Duration::from_millis(500);
-/// How long a client that would serve fewer addresses, or is a command of `quorumlite run`, leaves
+/// How long a client that omits the addresses of the node, or is a command of `quorumlite run`, leaves
 /// the lock to the others.
 const YIELD_TIME: Duration = Duration::from_millis(200);
 /// How long a client that could not start the node leaves the lock to the others.
@@ -45,16 +47,22 @@ pub(super) enum Eligibility {
 struct Takeover {
     config: Config,
     attachment: Arc<Attachment>,
+    mount: Arc<Mount>,
     eligibility: Eligibility,
     /// Distinguishes the directory from a copy at the same path.
     folder: Option<FileId>,
 }
 
 /// Starts the task, which does not keep the handle open.
-pub(super) fn spawn(config: Config, attachment: Arc<Attachment>, eligibility: Eligibility) {
+pub(super) fn spawn(
+    config: Config,
+    attachment: Arc<Attachment>,
+    mount: Arc<Mount>,
+    eligibility: Eligibility,
+) {
     let tracker = attachment.task.clone();
     let folder = FileId::at(config.dir()).ok();
-    env::spawn_tracked(&tracker, Takeover { config, attachment, eligibility, folder }.run());
+    env::spawn_tracked(&tracker, Takeover { config, attachment, mount, eligibility, folder }.run());
 }
 
 impl Takeover {
@@ -79,21 +87,29 @@ impl Takeover {
         }
         let mut ports =
             Ports { cluster: previous.cluster_port as u16, http: previous.http_port as u16 };
-        let serves_less = (ports.cluster != 0 && self.config.listen.is_none())
-            || (ports.http != 0 && self.config.http.address.is_none())
+        let omits_http = ports.http != 0 && self.config.http.address.is_none();
+        let is_secondary = omits_http
+            || (ports.cluster != 0 && self.config.listen.is_none())
+            || (previous.is_dial_out && !self.config.is_dial_out())
             || Instance::of(self.config.dir()).is_some();
+        let mut with_http = true;
+        let earlier_attempts = self.mount.connection_attempts();
         let began = env::now();
-        let mut lock_at = if serves_less { began + YIELD_TIME } else { began };
+        let mut lock_at = if is_secondary { began + YIELD_TIME } else { began };
         let mut retry_until = lock_at + RELEASE_WAIT;
         loop {
             // A failure to read the directory does not prove that it is gone.
             if matches!(self.is_same_directory(previous), Ok(false)) {
                 return Err(replaced(self.config.dir()));
             }
+            // Sessions and drivers wait in the VFS, and other calls wait for the link.
+            let is_needed =
+                attachment.has_waiters() || self.mount.connection_attempts() != earlier_attempts;
             // An owner never steps back, so an idle shell must not replace a restarting server.
-            let is_due = env::now() >= lock_at && (!serves_less || attachment.has_waiters());
+            let is_due = env::now() >= lock_at && (!is_secondary || is_needed);
             if matches!(self.eligibility, Eligibility::Eligible) && is_due {
-                match self.try_own(previous, ports).await {
+                let config = inherit(&self.config, previous, with_http).for_takeover(ports);
+                match self.try_own(&config, previous).await {
                     Ok(Some(node)) => {
                         tracing::info!(previous = previous.pid, "this process now owns the node");
                         attachment.dialer.promote(node);
@@ -103,12 +119,20 @@ impl Takeover {
                     Err(_) if attachment.stop.is_cancelled() => {}
                     Err(e) if is_still_held(&e) && env::now() < retry_until => {}
                     Err(error) => {
-                        // Another program may have the port that was chosen for port 0.
-                        if error.code() == ErrorCode::ConfigAddressInUse {
+                        lock_at = env::now() + FAILURE_DELAY;
+                        let is_port_taken = error.code() == ErrorCode::ConfigAddressInUse;
+                        if is_port_taken && ports != Ports::default() {
+                            // Another program may have the port that was chosen for port 0.
                             ports = Ports::default();
+                        } else if omits_http && with_http {
+                            // The inherited port or files may be the cause. Trying again at once
+                            // keeps a passing fault of another kind from costing the server.
+                            with_http = false;
+                            lock_at = env::now();
+                        } else {
+                            with_http = true;
                         }
                         self.report(&error.context("this process cannot take over the node"));
-                        lock_at = env::now() + FAILURE_DELAY;
                     }
                 }
             }
@@ -125,8 +149,7 @@ impl Takeover {
     }
 
     /// Returns `None` if another process has the lock.
-    async fn try_own(&self, previous: &Owner, ports: Ports) -> Result<Option<LocalNode>> {
-        let config = &self.config.for_takeover(ports);
+    async fn try_own(&self, config: &Config, previous: &Owner) -> Result<Option<LocalNode>> {
         let deadline = env::now() + config.timeout.max(START_TIMEOUT);
         let start = |directory, slot| {
             boxed(async move {
@@ -160,6 +183,17 @@ impl Takeover {
             tracing::warn!(%error, "waiting for a process to serve the node");
         }
     }
+}
+
+/// The options with which a process would run the node after `owner`: its own, and those of `owner`
+/// in place of the omitted ones. Those of the HTTP server are inherited only `with_http`.
+pub(super) fn inherit(config: &Config, owner: &Owner, with_http: bool) -> Config {
+    let Some(mut options) = owner.node_options.clone() else { return config.clone() };
+    // A node without its HTTP server is better than no node.
+    if !with_http || !http::is_installed() {
+        options.http = None;
+    }
+    config.clone().inherit(options)
 }
 
 /// Whether a killed owner may have caused `error`. The system can release its directory lock before

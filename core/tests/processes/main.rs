@@ -6,6 +6,7 @@ mod ledger;
 mod linger;
 mod link;
 mod operations;
+mod options;
 mod sessions;
 mod subscriptions;
 mod support;

@@ -105,6 +105,7 @@ pub fn child_config() -> Option<Config> {
         "join" => config.join([value]),
         "http" => config.http(value),
         "socket" => config.socket(value == "true"),
+        "exclusive" => config.exclusive(value == "true"),
         "client_only" => config.client_only(value == "true"),
         _ => panic!("unknown option {name}"),
     };

@@ -68,6 +68,23 @@ async fn an_idle_client_takes_over_the_data_and_both_addresses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_http_server_is_inherited_unless_its_port_is_taken() {
+    http::install(prepare);
+    for is_taken in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let address = free_address();
+        let owner = Child::run("takeover::child_with_http", dir.path(), &[("http", &address)]);
+        let node = Node::open(config(dir.path())).await.unwrap();
+        owner.kill();
+        let _other = is_taken.then(|| std::net::TcpListener::bind(&address).unwrap());
+        node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+        let expected = (!is_taken).then(|| format!("http://{address}"));
+        assert_eq!(node.status().unwrap().http_url, expected);
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn changed_options_apply_at_takeover() {
     let dir = tempfile::tempdir().unwrap();
     let address = free_address();

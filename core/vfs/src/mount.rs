@@ -57,6 +57,7 @@ pub struct Mount {
     cache: PerProcess<Mutex<Cache>>,
     /// The connections, and the results of [`Mount::open`] that are not closed.
     pub(crate) users: AtomicUsize,
+    connection_attempts: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -155,6 +156,7 @@ impl Mount {
             linked,
             cache,
             users: 1.into(),
+            connection_attempts: 0.into(),
         });
         mounts.insert(0, Arc::downgrade(&mount));
         Ok(mount)
@@ -299,7 +301,14 @@ impl Mount {
         self.linked.read().get(path).map(|linked| linked.connections.clone())
     }
 
+    /// How often this process has tried to connect to the node. While the node has no owner, the
+    /// number rises as long as a statement waits for one.
+    pub fn connection_attempts(&self) -> usize {
+        self.connection_attempts.load(SeqCst)
+    }
+
     pub(crate) fn connect(&self) -> io::Result<Box<dyn Link>> {
+        self.connection_attempts.fetch_add(1, SeqCst);
         let local = self.cache.get().lock().local.clone();
         local.and_then(|connect| connect().ok()).map_or_else(|| connect_socket(self.dir()), Ok)
     }

@@ -40,6 +40,8 @@ fn generate(folder: &str) -> Result<String, Box<dyn Error>> {
 
     let mut config = Config::new();
     config.bytes(ZERO_COPY);
+    // It contains secrets.
+    config.skip_debug([".quorumlite.cluster.NodeOptions"]);
     for (_, package, module) in FOLDERS.into_iter().filter(|(other, ..)| *other != folder) {
         config.extern_path(package, module);
     }

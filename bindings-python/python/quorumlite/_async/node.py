@@ -59,7 +59,8 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
     @classmethod
     def _of(cls, native: NativeNode, dir: str) -> Self:
         node = cls._wrap(native)
-        node._dir = dir
+        # The options of a URL may include the secret.
+        node._dir = dir.partition("?")[0] if dir.startswith("quorumlite:") else dir
         register_rows()
         return node
 

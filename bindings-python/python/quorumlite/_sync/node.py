@@ -57,7 +57,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
     @classmethod
     def _of(cls, native: NativeNode, dir: str) -> Self:
         node = cls._wrap(native)
-        node._dir = dir
+        node._dir = dir.partition("?")[0] if dir.startswith("quorumlite:") else dir
         register_rows()
         return node
 

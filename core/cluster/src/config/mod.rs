@@ -4,8 +4,10 @@
 //! Run `make generate` after changing one (see `CONTRIBUTING.md`).
 
 pub mod http_options;
+mod inheritance;
 mod sharing;
 mod testing;
+mod url;
 mod validate;
 
 use std::collections::BTreeMap;
@@ -21,6 +23,7 @@ use quorumlite_consensus::Timing;
 use quorumlite_sqlite::sqlite_defaults;
 use quorumlite_transport::Security;
 pub use sharing::Ports;
+pub use url::Url;
 
 use crate::config::http_options::HttpOptions;
 use crate::import_file::ImportFile;
@@ -32,6 +35,9 @@ use quorumlite_archive::{Backups, Restore};
 pub struct Config {
     #[doc(hidden)]
     pub dir: PathBuf,
+    /// What was passed in place of the directory. `dir` is empty until opening has applied it.
+    #[doc(hidden)]
+    pub url: Option<Url>,
     pub(crate) import_file: Option<PathBuf>,
     /// The state of `import_file` when the node started, unless it was empty.
     pub(crate) inspected: Option<ImportFile>,
@@ -75,6 +81,9 @@ pub struct Config {
     pub has_timeout: bool,
     #[doc(hidden)]
     pub consistency: Consistency,
+    /// Whether a URL has set `consistency`, which then also applies to drivers.
+    #[doc(hidden)]
+    pub has_url_consistency: bool,
     pub(crate) max_database_bytes: Option<u64>,
     pub(crate) max_log_bytes: u64,
     pub(crate) check_interval: Duration,
@@ -156,19 +165,19 @@ impl Config {
     /// The PEM file of the certificate authority that signed every node's certificate. Use it with
     /// `cert` and `key`, instead of `secret`.
     pub fn ca(mut self, file: impl Into<PathBuf>) -> Self {
-        self.ca = Some(file.into());
+        self.ca = Some(host::absolute(file.into()));
         self
     }
 
     /// The PEM file of this node's certificate chain.
     pub fn cert(mut self, file: impl Into<PathBuf>) -> Self {
-        self.cert = Some(file.into());
+        self.cert = Some(host::absolute(file.into()));
         self
     }
 
     /// The PEM file of this node's private key.
     pub fn key(mut self, file: impl Into<PathBuf>) -> Self {
-        self.key = Some(file.into());
+        self.key = Some(host::absolute(file.into()));
         self
     }
 
@@ -440,10 +449,20 @@ impl Config {
 impl Config {
     /// The options of a standalone node in `dir`, which is created if it does not exist. A relative
     /// path is resolved against the current working directory now.
+    ///
+    /// `dir` may also be a URL with options, such as `quorumlite:data?database=ann`
+    /// (`docs/databases.md`). That is read, and its path resolved, when the node opens.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         let dir = dir.into();
+        let url = Url::of(&dir);
+        let dir = match url {
+            Some(_) => PathBuf::new(),
+            None if TemporaryFolder::is_named(&dir) => dir,
+            None => host::absolute(dir),
+        };
         Config {
-            dir: if TemporaryFolder::is_named(&dir) { dir } else { host::absolute(dir) },
+            dir,
+            url,
             import_file: None,
             inspected: None,
             backups: None,
@@ -471,6 +490,7 @@ impl Config {
             timeout: Duration::from_secs(10),
             has_timeout: false,
             consistency: Consistency::Session,
+            has_url_consistency: false,
             max_database_bytes: None,
             max_log_bytes: 32 * 1024 * 1024,
             check_interval: Duration::from_secs(24 * 3600),
@@ -507,7 +527,7 @@ impl Config {
         self
     }
 
-    /// The data directory.
+    /// The data directory. It is empty if a URL was passed instead.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -520,8 +540,11 @@ impl Config {
         cert: impl Into<PathBuf>,
         key: impl Into<PathBuf>,
     ) -> Self {
-        self.security =
-            Security::Certificates { ca: ca.into(), cert: cert.into(), key: key.into() };
+        self.security = Security::Certificates {
+            ca: host::absolute(ca.into()),
+            cert: host::absolute(cert.into()),
+            key: host::absolute(key.into()),
+        };
         self
     }
 

@@ -61,12 +61,16 @@ impl Config {
         Err(Error::invalid(message))
     }
 
-    /// Checks every option by itself and against the others.
+    /// Checks every option by itself and against the others. A URL must have been applied first,
+    /// with `driver::apply_url`.
     ///
     /// # Errors
     /// [`ErrorKind::Config`](quorumlite_base::error::ErrorKind::Config) with a message that says
     /// how to fix it.
     pub fn validate(&self) -> Result<()> {
+        if let Some(url) = &self.url {
+            return Err(url.not_a_directory());
+        }
         self.parsed_token()?;
         let security = self.security()?;
         if self.dir.as_os_str().is_empty() {
@@ -270,7 +274,6 @@ impl Config {
             .backups
             .as_ref()
             .map(|b| (b, &b.url, &b.options, &b.key, b.only_if_changed, b.timestamped, b.compress));
-        let digest = |value: &dyn std::fmt::Debug| Sha256::digest(format!("{value:?}")).to_vec();
         vec![
             ("secret", digest(&secret)),
             ("accepted_secrets", digest(&self.accepted_secrets.0)),
@@ -306,6 +309,45 @@ impl Config {
             ("failure_timeout", digest(&self.failure_timeout)),
         ]
     }
+
+    /// The name of an option that does not have its default here, and has another value in `other`.
+    #[doc(hidden)]
+    pub fn overridden_option(&self, other: &Config) -> Option<&'static str> {
+        let defaults = Config::new("").all_digests();
+        let both = self.all_digests().into_iter().zip(other.all_digests());
+        both.zip(defaults)
+            .find_map(|((own, other), default)| (own != default && own != other).then_some(own.0))
+    }
+
+    /// As [`Config::digests`], for every option that a URL can set.
+    fn all_digests(&self) -> Vec<(&'static str, Vec<u8>)> {
+        let token = match &self.token {
+            Some(Security::Token(token)) => Some(token),
+            _ => None,
+        };
+        let mut digests = vec![
+            ("node_id", digest(&self.node_id)),
+            ("database", digest(&self.database)),
+            ("consistency", digest(&self.consistency)),
+            ("timeout", digest(&self.timeout)),
+            ("voters", digest(&self.voters)),
+            ("socket", digest(&self.socket)),
+            ("exclusive", digest(&self.exclusive)),
+            ("rqlite_defaults", digest(&self.rqlite_defaults)),
+            ("secure_delete", digest(&self.secure_delete)),
+            ("import_file", digest(&self.import_file)),
+            ("token", digest(&token)),
+            ("ca", digest(&self.ca)),
+            ("cert", digest(&self.cert)),
+            ("key", digest(&self.key)),
+        ];
+        digests.extend(self.digests());
+        digests
+    }
+}
+
+fn digest(value: &dyn std::fmt::Debug) -> Vec<u8> {
+    Sha256::digest(format!("{value:?}")).to_vec()
 }
 
 fn validate_address(option: &str, address: &str, allow_port_zero: bool) -> Result<()> {

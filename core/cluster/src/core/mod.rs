@@ -229,7 +229,7 @@ impl ClusterCore {
             config.refuse_token()?;
         }
         let same_node = config.node_id.as_deref().is_none_or(|id| id == self.replica.node_id());
-        let same_options = config.listen == self.opening.listen
+        let same_options = (config.listen.is_none() || config.listen == self.opening.listen)
             && (!config.is_dial_out() || self.replica.is_dial_out())
             && (config.http.address.is_none() || config.http == self.opening.http);
         // Options that worked while this process was a client must keep working.
@@ -240,7 +240,7 @@ impl ClusterCore {
             ErrorCode::ConfigInUse,
             format!(
                 "{} is already open in this process with a different node_id, listen or \
-                 HTTP option; close it first, or open it with the same options",
+                 HTTP option; close it first, or omit those options",
                 config.dir().display()
             ),
         ))

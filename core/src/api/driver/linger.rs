@@ -19,6 +19,7 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::LockFile;
 use quorumlite_cluster::config::Config;
 
+use super::url::apply_url;
 use crate::api::node::Node;
 use crate::backend::Opened;
 use crate::local::LocalNode;
@@ -83,6 +84,7 @@ impl SharedNode {
     /// # Errors
     /// Those of [`Node::open`].
     pub async fn open(config: Config) -> Result<SharedNode> {
+        let config = apply_url(config)?;
         if let Some(shared) = SharedNode::try_get(&config) {
             return Ok(shared);
         }

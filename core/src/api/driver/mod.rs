@@ -14,7 +14,7 @@ pub use quorumlite_sqlite::{
     Pragma, Verb, first_keyword, first_statement, is_one_of, offset_in, reads_counters, tokens,
     unquote,
 };
-pub use url::{connection_defaults, connection_options, parse_url};
+pub use url::{apply_url, connection_defaults, connection_options, parse_url};
 pub use url_value::UrlValue;
 
 pub use crate::api::sql_text::{is_blank, split_at_parameters, split_script};
@@ -29,9 +29,10 @@ use crate::{Consistency, Node};
 
 /// The level of a driver's reads, unless the application chooses one. Programs written for SQLite
 /// expect to see every acknowledged write, but a dial-out replica must read without a network.
-/// `QUORUMLITE_CONSISTENCY` overrides both.
+/// `QUORUMLITE_CONSISTENCY` overrides both, and the node's URL overrides that.
 pub fn default_consistency(node: &Node) -> Consistency {
-    match node.backend.sql().pool.mount().environment().consistency {
+    let sql = node.backend.sql();
+    match sql.url_consistency.or(sql.pool.mount().environment().consistency) {
         Some(level) => level,
         None if node.backend.is_dial_out() => Consistency::Session,
         None => Consistency::Acknowledged,

@@ -9,6 +9,12 @@ use super::generated::{URL_OPTIONS, set};
 use super::url_value::{UrlValue, parse_value, seconds};
 use crate::{Config, SessionOptions};
 
+/// The further option that [`Node::open`](crate::Node::open) accepts.
+const OPEN_OPTIONS: &[(&str, &str)] = &[("timeout", "duration")];
+
+/// The further option that [`parse_url`] accepts. To its drivers, `timeout` is the busy timeout.
+const DRIVER_OPTIONS: &[(&str, &str)] = &[("transaction_mode", "enum")];
+
 /// The further options that [`connection_options`] accepts.
 const CONNECTION_OPTIONS: &[(&str, &str)] = &[
     ("timeout", "duration"),
@@ -23,7 +29,37 @@ const CONNECTION_OPTIONS: &[(&str, &str)] = &[
 /// `Config` (`CONFIG_INVALID`) for a host, a fragment, or an unknown, repeated or malformed option.
 /// Messages never contain option values, which may be secret.
 pub fn parse_url(url: &str) -> Result<(String, BTreeMap<String, UrlValue>)> {
-    parse(url, &[])
+    parse(url, DRIVER_OPTIONS)
+}
+
+/// Gives `config` the directory and the options of its `quorumlite:` URL, if it has one.
+///
+/// # Errors
+/// As [`parse_url`], and `CONFIG_INVALID` if the URL contradicts another option.
+pub fn apply_url(mut config: Config) -> Result<Config> {
+    let Some(url) = config.url.take_if(|url| url.scheme() == "quorumlite") else {
+        return Ok(config);
+    };
+    let (dir, options) = parse(url.as_str(), OPEN_OPTIONS)?;
+    let mut merged = config.clone();
+    // The path may be a URL again, which is then refused.
+    Config { dir: merged.dir, url: merged.url, .. } = Config::new(dir);
+    merged.has_url_consistency = options.contains_key("consistency");
+    for (name, value) in options {
+        merged = set_node_option(merged, &name, value)?;
+    }
+    if let Some(name) = config.overridden_option(&merged) {
+        let message = format!("{name} has one value in the URL and another as an option: omit one");
+        return Err(Error::invalid(message));
+    }
+    Ok(merged)
+}
+
+fn set_node_option(config: Config, name: &str, value: UrlValue) -> Result<Config> {
+    match (name, value) {
+        ("timeout", UrlValue::Seconds(v)) => Ok(config.timeout(seconds(name, v)?)),
+        (name, value) => set(config, name, value),
+    }
 }
 
 /// The session options of a driver that replaces a SQLite driver. The read level depends on the
@@ -52,8 +88,7 @@ pub fn connection_options(url: &str) -> Result<(Config, SessionOptions)> {
             ("transaction_mode", UrlValue::Text(v)) => session.transaction_mode = v.parse()?,
             ("idle_timeout", UrlValue::Seconds(v)) => session.idle_timeout = seconds(&name, v)?,
             ("total_timeout", UrlValue::Seconds(v)) => session.total_timeout = seconds(&name, v)?,
-            ("timeout", UrlValue::Seconds(v)) => config = config.timeout(seconds(&name, v)?),
-            (name, value) => config = set(config, name, value)?,
+            (name, value) => config = set_node_option(config, name, value)?,
         }
     }
     config.validate()?;
@@ -84,8 +119,7 @@ fn parse(url: &str, further: &[(&str, &str)]) -> Result<(String, BTreeMap<String
             let known = all().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
             return Err(Error::invalid(format!("a URL has no option {name}: use one of {known}")));
         };
-        let value = parse_value(kind, decode(text))
-            .ok_or_else(|| Error::invalid(format!("{name} in the URL must be a number")))?;
+        let value = parse_value(&name, kind, decode(text))?;
         match (options.get_mut(&name), value) {
             (None, value) => _ = options.insert(name, value),
             (Some(UrlValue::List(list)), UrlValue::List(more)) => list.extend(more),

@@ -10,7 +10,7 @@ use quorumlite_base::error::{Error, Result};
 pub enum UrlValue {
     /// A string, a path or the name of an enum variant.
     Text(String),
-    /// True for `1`, `true`, `yes` and `on`.
+    /// `true`, `yes`, `on` or `1`; `false`, `no`, `off` or `0`.
     Bool(bool),
     /// A count or a number of bytes.
     Integer(u64),
@@ -20,11 +20,16 @@ pub enum UrlValue {
     List(Vec<String>),
 }
 
-pub(super) fn parse_value(kind: &str, text: String) -> Option<UrlValue> {
-    Some(match kind {
-        "bool" => UrlValue::Bool(["1", "true", "yes", "on"].contains(&&*text.to_lowercase())),
-        "u32" | "u64" => UrlValue::Integer(text.parse().ok()?),
-        "duration" => UrlValue::Seconds(text.parse().ok()?),
+pub(super) fn parse_value(name: &str, kind: &str, text: String) -> Result<UrlValue> {
+    let expected = |what| Error::invalid(format!("{name} in the URL must be {what}"));
+    Ok(match kind {
+        "bool" => match text.to_lowercase().as_str() {
+            "true" | "yes" | "on" | "1" => UrlValue::Bool(true),
+            "false" | "no" | "off" | "0" => UrlValue::Bool(false),
+            _ => return Err(expected("true or false")),
+        },
+        "u32" | "u64" => UrlValue::Integer(text.parse().map_err(|_| expected("a number"))?),
+        "duration" => UrlValue::Seconds(text.parse().map_err(|_| expected("a number"))?),
         "list" => UrlValue::List(text.split_terminator(',').map(String::from).collect()),
         _ => UrlValue::Text(text),
     })

@@ -40,6 +40,11 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
 
 static PREPARE: OnceLock<Prepare> = OnceLock::new();
 
+/// Whether this process can serve HTTP.
+pub(crate) fn is_installed() -> bool {
+    PREPARE.get().is_some()
+}
+
 /// Sets the HTTP server of all nodes in this process. Later calls have no effect.
 pub fn install(prepare: Prepare) {
     quorumlite_base::host::fork::once(&PREPARE, || prepare);

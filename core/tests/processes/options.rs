@@ -1,0 +1,105 @@
+//! Options that come from a URL, or from the node that is already open.
+
+use std::path::Path;
+
+use quorumlite::{Config, Consistency, Node, driver};
+
+use crate::common::{SECRET, eventually, free_address, integer};
+use crate::support::{Child, config};
+
+fn url(dir: &Path, query: &str) -> Config {
+    config(Path::new(&format!("quorumlite:{}?{query}", dir.display())))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_url_names_the_directory_and_the_database() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(url(dir.path(), "node_id=n7")).await.unwrap();
+    assert_eq!(node.status().unwrap().node_id, "n7");
+    node.create_database("ann", None).await.unwrap();
+
+    let ann = Node::open(url(dir.path(), "database=ann&consistency=none")).await.unwrap();
+    ann.execute("CREATE TABLE note(text)", ()).await.unwrap();
+    node.database("ann").await.unwrap().query("SELECT * FROM note", ()).await.unwrap();
+    node.query("SELECT * FROM note", ()).await.unwrap_err();
+    assert_eq!(driver::default_consistency(&ann), Consistency::None);
+    assert_eq!(driver::default_consistency(&node), Consistency::Acknowledged);
+    ann.close().await.unwrap();
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_url_creates_nothing_and_does_not_show_its_secret() {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("data");
+    for (config, message) in [
+        (url(&dir, "secret=hunter2&lisen=a:1"), "no option lisen"),
+        (url(&dir, "secret=hunter2&exclusive=ture"), "true or false"),
+        (url(&dir, "transaction_mode=immediate"), "no option transaction_mode"),
+        (url(&dir, "database=ann").database("bob"), "database has one value in the URL"),
+        (url(&dir, "read_leases=true").read_leases(false), "read_leases has one value"),
+        (url(&dir, "secret=hunter2").secret("other"), "secret has one value in the URL"),
+        (Config::new("sqlite:///x.db"), "cannot be a sqlite: URL"),
+        (Config::new("quorumlite:file:x.db"), "cannot be a file: URL"),
+        (Config::new("postgresql://ann:hunter2@db/app"), "cannot be a postgresql: URL"),
+    ] {
+        assert!(!format!("{config:?}").contains("hunter2"));
+        let error = Node::open(config).await.unwrap_err();
+        assert_eq!(error.code().as_str(), "CONFIG_INVALID");
+        assert!(error.message().contains(message), "{error}");
+        assert!(!error.message().contains("hunter2"), "{error}");
+    }
+    assert!(!dir.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_handle_in_the_owner_may_omit_the_options_of_the_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let address = free_address();
+    let first = Node::open(config(dir.path()).listen(&address).secret(SECRET)).await.unwrap();
+    let second = Node::open(config(dir.path())).await.unwrap();
+    let other = Node::open(config(dir.path()).listen(free_address())).await;
+    assert_eq!(other.unwrap_err().code().as_str(), "CONFIG_IN_USE");
+    first.close().await.unwrap();
+    assert_eq!(second.status().unwrap().address, Some(address));
+    second.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scripts_without_options_keep_the_node_in_its_cluster() {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("n1");
+    let address = free_address();
+    let server = Child::open_with(&dir, &[("listen", &address)]);
+    let joining = config(&parent.path().join("n2")).listen(free_address()).secret(SECRET);
+    let other = Node::open(joining.join([&address])).await.unwrap();
+
+    let mut first_script = Child::open(&dir);
+    server.kill();
+    first_script.execute("CREATE TABLE t(a)");
+    assert!(first_script.is_owner());
+
+    // This one has never been a client of the server.
+    let second_script = Node::open(config(&dir)).await.unwrap();
+    first_script.kill();
+    second_script.execute("INSERT INTO t VALUES (7)", ()).await.unwrap();
+    assert_eq!(second_script.status().unwrap().address, Some(address));
+
+    let rows = eventually("the row on the other node", || async {
+        other.query("SELECT a FROM t", ()).await.ok().filter(|rows| !rows.is_empty())
+    });
+    assert_eq!(integer(&rows.await), 7);
+    other.close().await.unwrap();
+    second_script.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_inherited_from_an_exclusive_owner() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Child::open_with(dir.path(), &[("listen", "127.0.0.1:0"), ("exclusive", "true")]);
+    let script = Node::open(config(dir.path())).await.unwrap();
+    server.kill();
+    script.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    assert_eq!(script.status().unwrap().address, None);
+    script.close().await.unwrap();
+}
