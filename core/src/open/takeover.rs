@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::folder::{FileId, replaced};
 use quorumlite_cluster::config::{Config, Ports};
 use quorumlite_cluster::{StoredIdentity, hex};
@@ -124,9 +124,10 @@ impl Takeover {
                         if is_port_taken && ports != Ports::default() {
                             // Another program may have the port that was chosen for port 0.
                             ports = Ports::default();
-                        } else if omits_http && with_http {
-                            // The inherited port or files may be the cause. Trying again at once
-                            // keeps a passing fault of another kind from costing the server.
+                        } else if omits_http && with_http && error.kind() == ErrorKind::Config {
+                            // The inherited port or files may be the cause. Other faults, such as a
+                            // timeout, may pass, and must not leave the node without its server.
+                            tracing::warn!(%error, "trying to take over without the HTTP server");
                             with_http = false;
                             lock_at = env::now();
                         } else {

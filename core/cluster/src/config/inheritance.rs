@@ -80,6 +80,10 @@ impl Config {
             advertise: self.advertise.clone(),
             join: self.join.clone(),
             peers: self.peers.clone(),
+            accepted_secrets: self.accepted_secrets.0.clone(),
+            ca: self.ca.as_deref().map(text),
+            cert: self.cert.as_deref().map(text),
+            key: self.key.as_deref().map(text),
             insecure: self.insecure,
             announce: self.announce,
             is_learner: self.role == Role::Learner,
@@ -87,18 +91,18 @@ impl Config {
             failure_domain: self.failure_domain.clone(),
             ..Default::default()
         };
-        match self.security().expect("the options of a running node are valid") {
-            Security::Plain => {}
-            Security::Secret(secret, accepted) => {
-                network.secret = Some(secret);
-                network.accepted_secrets = accepted;
+        for security in [&self.security].into_iter().chain(&self.token) {
+            match security {
+                Security::Plain => {}
+                Security::Secret(secret, _) => network.secret = Some(secret.clone()),
+                Security::Token(token) => network.token = Some(token.clone()),
+                // The options `ca`, `cert` and `key` take precedence, as in `Config::security`.
+                Security::Certificates { ca, cert, key } => {
+                    network.ca.get_or_insert(text(ca));
+                    network.cert.get_or_insert(text(cert));
+                    network.key.get_or_insert(text(key));
+                }
             }
-            Security::Certificates { ca, cert, key } => {
-                network.ca = Some(text(&ca));
-                network.cert = Some(text(&cert));
-                network.key = Some(text(&key));
-            }
-            Security::Token(token) => network.token = Some(token),
         }
         network
     }
@@ -265,6 +269,13 @@ mod tests {
         for owner in [member(), device, with_certificates] {
             assert_eq!(Config::new("data").inherit(owner.node_options()), owner);
         }
+    }
+
+    #[test]
+    fn certificates_are_inherited_however_they_were_set() {
+        let owner = Config::new("data").listen("a:1").certificates("a", "b", "c");
+        let inherited = Config::new("data").inherit(owner.node_options());
+        assert_eq!(inherited.security().unwrap(), owner.security().unwrap());
     }
 
     #[test]
