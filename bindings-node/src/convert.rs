@@ -101,3 +101,7 @@ impl ValidateNapiValue for Sql {}
 pub(crate) fn statements(batch: Vec<Sql>) -> Vec<Statement> {
     batch.into_iter().map(|statement| statement.0).collect()
 }
+
+pub(crate) fn parameter_rows(rows: Vec<Sql>) -> Vec<Params> {
+    rows.into_iter().map(|statement| statement.0.params).collect()
+}

@@ -1,4 +1,4 @@
-//! Offline operations on a data directory: `check` and `recoverLostQuorum`.
+//! Operations on data directories that no node has open.
 
 use std::path::PathBuf;
 
@@ -16,6 +16,12 @@ pub fn check(dir: String) -> Call<CheckReport> {
 #[napi]
 pub fn recover_lost_quorum(dir: String) -> Call<Recovery> {
     on_thread(move || quorumlite::recover_lost_quorum(PathBuf::from(dir)).map(Recovery::from))
+}
+
+/// The URL of each node of a new test cluster in `folder`.
+#[napi]
+pub fn cluster_urls(folder: String, size: u32) -> Call<Vec<String>> {
+    Call::now(|| quorumlite::testing::cluster_urls(folder.as_ref(), size))
 }
 
 fn on_thread<T: Reply>(work: impl FnOnce() -> quorumlite::Result<T> + Send + 'static) -> Call<T> {

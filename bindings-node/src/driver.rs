@@ -41,11 +41,6 @@ pub fn driver_file(node: &NativeNode, consistency: Option<String>) -> Call<(Stri
     })
 }
 
-#[napi]
-pub fn driver_consistency(node: &NativeNode) -> &'static str {
-    driver::default_consistency(&node.node).as_str()
-}
-
 /// The statements of a script.
 #[napi]
 pub fn split_script(script: String) -> Vec<String> {

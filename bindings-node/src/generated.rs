@@ -361,7 +361,7 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
             out.consistency = Some(v.parse()?);
         }
         if let Some(v) = from.mode {
-            out.mode = v.parse()?;
+            out.mode = Some(v.parse()?);
         }
         if let Some(v) = seconds("timeout", from.timeout)? {
             out.timeout = Some(v);

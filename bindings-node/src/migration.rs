@@ -7,6 +7,7 @@ use quorumlite::host::absolute;
 use quorumlite::{MigrateOptions, Migration, MigrationStep, Migrations, Migrator};
 
 use crate::config::seconds;
+use crate::generated::MigrationProgress;
 use crate::node::NativeNode;
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
@@ -30,7 +31,14 @@ fn migration(m: NativeMigration) -> Migration {
     migration.foreign_keys_off(m.foreign_keys_off)
 }
 
-/// Reads migrations from `folder`, or else from `list`.
+/// The migrations in `folder`, or else those of `list`.
+fn migrations(folder: Option<String>, list: Vec<NativeMigration>) -> Migrations {
+    match folder {
+        Some(folder) => Migrations::Folder(absolute(folder.into())),
+        None => Migrations::List(list.into_iter().map(migration).collect()),
+    }
+}
+
 #[napi]
 pub fn migrator(
     node: &NativeNode,
@@ -39,15 +47,33 @@ pub fn migrator(
     dry_run: bool,
     timeout: Option<f64>,
 ) -> Call<NativeMigrator> {
-    let migrations = match folder {
-        Some(folder) => Migrations::Folder(absolute(folder.into())),
-        None => Migrations::List(list.into_iter().map(migration).collect()),
-    };
     Call::now(|| {
         let options = MigrateOptions { dry_run, timeout: seconds("timeout", timeout)? };
-        let migrator = node.node.migrator(migrations, options).into();
+        let migrator = node.node.migrator(migrations(folder, list), options).into();
         Ok(NativeMigrator { migrator, bigint: node.bigint })
     })
+}
+
+#[napi]
+pub fn database_creator(
+    node: &NativeNode,
+    name: String,
+    folder: Option<String>,
+    list: Vec<NativeMigration>,
+) -> NativeMigrator {
+    let migrator = node.node.database_creator(&name, migrations(folder, list)).into();
+    NativeMigrator { migrator, bigint: node.bigint }
+}
+
+#[napi]
+pub fn databases_migrator(
+    node: &NativeNode,
+    pattern: String,
+    folder: Option<String>,
+    list: Vec<NativeMigration>,
+) -> NativeMigrator {
+    let migrator = node.node.databases_migrator(&pattern, migrations(folder, list)).into();
+    NativeMigrator { migrator, bigint: node.bigint }
 }
 
 /// Applies migrations step by step.
@@ -59,7 +85,7 @@ pub struct NativeMigrator {
 
 #[napi]
 impl NativeMigrator {
-    /// Resolves to `{ version, transaction }`, or to a `MigrationReport` at the end.
+    /// Resolves to `{ version, transaction }`, to `{ progress }`, or to a `MigrationReport` at the end.
     #[napi]
     pub fn next(&self, cancel: Cancel<'_>) -> Call<ts::NativeMigrationStep> {
         let migrator = self.migrator.clone();
@@ -68,9 +94,9 @@ impl NativeMigrator {
     }
 
     #[napi]
-    pub fn prepare_retry(&self) -> Call<bool> {
+    pub fn report_failure(&self, message: String, is_conflict: bool) -> Call<bool> {
         let migrator = self.migrator.clone();
-        Call::finishing(async move { migrator.prepare_retry().await })
+        Call::finishing(async move { migrator.report_failure(message, is_conflict).await })
     }
 
     #[napi]
@@ -87,6 +113,7 @@ fn step(step: MigrationStep, bigint: bool) -> Lazy {
             o.set("version", version as f64)?;
             o.set("transaction", NativeTransaction { tx: transaction, bigint })
         }
+        MigrationStep::Progress(now) => o.set("progress", MigrationProgress::from(now)),
         MigrationStep::Done(report) => {
             o.set("applied", numbers(report.applied))?;
             o.set("pending", numbers(report.pending))?;

@@ -5,7 +5,7 @@ use napi_derive::napi;
 use quorumlite::{Config, Node, Result};
 
 use crate::config::{seconds, voter_policy};
-use crate::convert::{Sql, statements};
+use crate::convert::{Sql, parameter_rows, statements};
 use crate::events::NativeEvents;
 use crate::generated::{
     ReadOptions, ScriptSummary, SessionOptions, Status, TransactionOptions, WriteOptions,
@@ -17,7 +17,7 @@ use crate::rows::{executed, rows};
 use crate::runtime::{Handle, register, runtime, unregister};
 use crate::session::NativeSession;
 use crate::stream::NativeStream;
-use crate::transaction::NativeAttempts;
+use crate::transaction::{NativeAttempts, NativeTransaction};
 use crate::ts;
 
 /// The options of `open`, described in `ts/types.ts`; `ts/arguments.ts` has checked their types.
@@ -48,7 +48,8 @@ pub fn open(options: OpenOptions, cancel: Cancel<'_>) -> Call<ts::NativeNode> {
     })
 }
 
-/// The native side of a node. Dropped without `close`, it closes in the background.
+/// The native side of a node, or of one of its databases. A node that is dropped without `close`
+/// closes in the background.
 #[napi]
 pub struct NativeNode {
     pub(crate) node: Node,
@@ -108,6 +109,36 @@ impl NativeNode {
             let results = node.execute_batch_with(statements(batch), options.try_into()?).await?;
             Ok(Vec::from_iter(results.into_iter().map(|result| executed(result, bigint))))
         })
+    }
+
+    /// The `sql` of each of `rows` is ignored.
+    #[napi]
+    pub fn execute_many(
+        &self,
+        sql: String,
+        rows: Vec<Sql>,
+        options: WriteOptions,
+        cancel: Cancel<'_>,
+    ) -> Call<ts::NativeResult> {
+        let node = self.node.clone();
+        let bigint = self.bigint;
+        Call::detached(cancel, async move {
+            let result =
+                node.execute_many_with(sql, parameter_rows(rows), options.try_into()?).await?;
+            Ok(executed(result, bigint))
+        })
+    }
+
+    /// The name of the database.
+    #[napi(getter)]
+    pub fn name(&self) -> String {
+        self.node.name().to_owned()
+    }
+
+    /// Fails if a write would wait for `enclosing`, a transaction of the caller.
+    #[napi]
+    pub fn check_write_within(&self, enclosing: &NativeTransaction) -> Call {
+        Call::now(|| self.node.check_write_within(&enclosing.tx))
     }
 
     /// A write that is cancelled while the queue is full is not queued.

@@ -53,6 +53,7 @@ pub(crate) fn failure(error: Error) -> Lazy {
         o.set("code", error.code().as_str())?;
         o.set("message", error.message())?;
         o.set("retryable", error.retryable())?;
+        o.set("maybeApplied", error.maybe_applied())?;
         o.set("leader", error.leader())?;
         o.set("sqliteCode", error.sqlite_code())
     })
@@ -67,6 +68,7 @@ pub(crate) fn panicked() -> Lazy {
         o.set("code", ErrorCode::InternalPanic.as_str())?;
         o.set("message", message)?;
         o.set("retryable", false)?;
+        o.set("maybeApplied", true)?;
         o.set("leader", None::<String>)?;
         o.set("sqliteCode", None::<i32>)
     });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use napi_derive::napi;
 use quorumlite::{Attempts, Transaction, TransactionResult};
 
-use crate::convert::{Sql, statements};
+use crate::convert::{Sql, parameter_rows, statements};
 use crate::operation::{Call, Cancel};
 use crate::rows::rows;
 use crate::stream::NativeStream;
@@ -86,6 +86,30 @@ impl NativeTransaction {
         Call::abandoned(cancel, async move {
             Ok(NativeTransactionResult::all(tx.execute_batch(statements(batch)).await?, bigint))
         })
+    }
+
+    /// The `sql` of each of `rows` is ignored.
+    #[napi]
+    pub fn execute_many(
+        &self,
+        sql: String,
+        rows: Vec<Sql>,
+        cancel: Cancel<'_>,
+    ) -> Call<NativeTransactionResult> {
+        let tx = self.tx.clone();
+        let bigint = self.bigint;
+        Call::abandoned(cancel, async move {
+            Ok(NativeTransactionResult {
+                result: tx.execute_many(sql, parameter_rows(rows)).await?,
+                bigint,
+            })
+        })
+    }
+
+    /// The name of its database.
+    #[napi(getter)]
+    pub fn database(&self) -> String {
+        self.tx.database().to_owned()
     }
 
     /// Resolves to the number for `endSavepoint`.

@@ -8,18 +8,6 @@ use crate::node::NativeNode;
 use crate::operation::{Call, Cancel};
 
 #[napi]
-pub fn databases(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<String>> {
-    let node = node.node.clone();
-    Call::abandoned(cancel, async move { node.databases().await })
-}
-
-#[napi]
-pub fn drop_database(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.drop_database(&name).await })
-}
-
-#[napi]
 pub fn drop_feed(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
     let node = node.node.clone();
     Call::detached(cancel, async move { node.drop_feed(&name).await })
@@ -37,6 +25,24 @@ pub fn feeds(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<FeedInfo>> {
     Call::abandoned(cancel, async move {
         node.feeds().await.map(|all| Vec::from_iter(all.into_iter().map(FeedInfo::from)))
     })
+}
+
+#[napi]
+pub fn flush(node: &NativeNode, timeout: Option<f64>, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.flush(seconds("timeout", timeout)?).await })
+}
+
+#[napi]
+pub fn databases(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<String>> {
+    let node = node.node.clone();
+    Call::abandoned(cancel, async move { node.databases().await })
+}
+
+#[napi]
+pub fn drop_database(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move { node.drop_database(&name).await })
 }
 
 #[napi]
@@ -181,10 +187,4 @@ pub fn tokens(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<TokenInfo>> {
     Call::abandoned(cancel, async move {
         node.tokens().await.map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
     })
-}
-
-#[napi]
-pub fn flush(node: &NativeNode, timeout: Option<f64>, cancel: Cancel<'_>) -> Call<()> {
-    let node = node.node.clone();
-    Call::detached(cancel, async move { node.flush(seconds("timeout", timeout)?).await })
 }

@@ -15,7 +15,12 @@ const VERBS = [
   "execute",
   "execute_batch",
   "outbox",
+  "execute_many",
   "query",
+  "query_one",
+  "query_value",
+  "database",
+  "statements",
   "session",
   "script",
   "transaction",
@@ -67,7 +72,7 @@ function steps(raw, prefix) {
   return [...setup, ...raw.steps.map((s) => step(s, prefix))];
 }
 
-function step(raw, prefix) {
+function step({ on_database: onDatabase, ...raw }, prefix) {
   const verbs = VERBS.filter((verb) => verb in raw);
   if (verbs.length !== 1) throw new Error(`a step has one verb, not ${verbs}`);
   const [verb] = verbs;
@@ -82,13 +87,18 @@ function step(raw, prefix) {
     outcomes = (raw.results ?? calls.map(() => ({}))).map((r) => outcome(r, prefix));
     if (calls.length !== outcomes.length) throw new Error("as many results as statements");
   } else if (verb === "transaction") {
-    only(raw, [...results, verb, "error"], "step");
+    only(raw, [...results, verb, "outside", "error"], "step");
     calls = raw[verb].flat(Infinity).map((sql) => call({ sql }, prefix));
     outcomes = [outcome(raw, prefix)];
   } else {
     const allowed = {
       execute: [...results, ...counts, "params"],
       query: [...results, "params"],
+      query_one: ["rows", "params"],
+      query_value: ["rows", "params"],
+      execute_many: [...counts, "each"],
+      database: ["rows", "migrations"],
+      statements: ["rows"],
       watch: [...results, "params"],
       watch_next: results,
       lifecycle: [],
@@ -102,7 +112,7 @@ function step(raw, prefix) {
     outcomes = [outcome(raw, prefix)];
   }
   if (raw.error) {
-    only(raw.error, ["kind", "code"], "error");
+    only(raw.error, ["kind", "code", "maybe_applied"], "error");
     if (!KINDS.includes(raw.error.kind) || !/^[A-Z][A-Z0-9_]*$/.test(raw.error.code)) {
       throw new Error("not an error");
     }
@@ -125,7 +135,16 @@ function step(raw, prefix) {
     inTransaction,
     text,
     block,
+    onDatabase,
+    outside: raw.outside?.replaceAll("{p}", prefix),
+    each: raw.each?.map((params) => call({ sql: "", params }, prefix).params),
+    migrations: raw.migrations?.map(migration),
   };
+}
+
+function migration(raw, i) {
+  const run = (tx) => tx.execute(raw.function, [tx.database]);
+  return { version: i + 1, name: "step", ...(raw.sql ? { sql: raw.sql } : { run }) };
 }
 
 function feedOf({ feed, tables, snapshot }, prefix) {
@@ -181,6 +200,9 @@ function value(raw, prefix) {
   if (tag === "x" && /^([0-9a-f]{2})*$/.test(text)) {
     return Buffer.concat(Array(times).fill(Buffer.from(text, "hex")));
   }
+  if (tag === "d") return new Date(Number(text));
+  if (tag === "u") return text;
+  if (tag === "v") return Float32Array.from(text.split(","), Number);
   throw new Error(`not a value: ${raw}`);
 }
 
@@ -226,6 +248,7 @@ export class CaseState {
   feed;
   token;
   position;
+  events = [];
 
   constructor(node) {
     this.session = node.session();
@@ -245,12 +268,12 @@ async function receive(subscription, isExpected) {
   return received;
 }
 
+function sortedValues(row) {
+  return Object.keys(row ?? {}).sort().map((column) => row[column]);
+}
+
 function changeRow({ op, table, oldRowid, newRowid, before, after }) {
-  const values = (row) =>
-    Object.keys(row ?? {})
-      .sort()
-      .map((column) => row[column]);
-  return [op, table, oldRowid, newRowid, ...values(before), ...values(after)];
+  return [op, table, oldRowid, newRowid, ...sortedValues(before), ...sortedValues(after)];
 }
 
 /** The actions of the verb `feed`. Each returns its rows, if it has any. */
@@ -301,6 +324,29 @@ const TOKEN_ACTIONS = {
   },
 };
 
+/** The actions of the verb `database`, like those of `feed`. */
+const DATABASE_ACTIONS = {
+  async create({ node, name, migrations }) {
+    return [[(await node.createDatabase(name, { migrations })).name]];
+  },
+  async migrate({ node, prefix, migrations }) {
+    const seen = [];
+    const progress = (now) => seen.push(now.database);
+    const count = await node.migrateDatabases(`${prefix}db/*`, migrations, { progress });
+    return [[BigInt(count), ...seen]];
+  },
+  async list({ node, prefix }) {
+    return (await node.databases()).filter((name) => name.startsWith(prefix)).map((name) => [name]);
+  },
+  drop: ({ node, name }) => node.dropDatabase(name),
+};
+
+function runHook(node, { events }, action) {
+  node.onStatement(action === "record" ? (event) => events.push(event) : null);
+  assert.ok(events.every((event) => event.durationMs > 0));
+  return events.map(({ sql, database, error }) => [sql, database, error?.code ?? null]);
+}
+
 /** Runs one step on a node or on a handle of the case. Returns the mismatch, or undefined. */
 export async function runStep(node, state, step, consistency) {
   const difference = await runCall(node, state, step, consistency);
@@ -334,10 +380,24 @@ async function runCall(node, state, step, consistency) {
   let results;
   try {
     const [{ sql, params }] = calls;
+    const tenant = `${step.prefix}db/tenant`;
+    const database = step.onDatabase ? await node.database(tenant) : node;
     if (verb === "query") {
-      results = [{ rows: await node.query(sql, params, { consistency }) }];
+      results = [{ rows: await database.query(sql, params, { consistency }) }];
+    } else if (verb === "query_one") {
+      const row = await database.queryOne(sql, params);
+      results = [{ rows: { arrays: row === null ? [] : [sortedValues(row)] } }];
+    } else if (verb === "query_value") {
+      results = [{ rows: { arrays: [[await database.queryValue(sql, params)]] } }];
+    } else if (verb === "execute_many") {
+      results = [await database.executeMany(sql, step.each)];
+    } else if (verb === "database") {
+      const arrays = (await DATABASE_ACTIONS[action]({ node, name: tenant, ...step })) ?? [];
+      results = [{ rows: { arrays } }];
+    } else if (verb === "statements") {
+      results = [{ rows: { arrays: runHook(node, state, action) } }];
     } else if (verb === "execute") {
-      results = [await node.execute(sql, params)];
+      results = [await database.execute(sql, params)];
     } else if (verb === "session") {
       results = [await state.session.execute(sql, params)];
     } else if (verb === "watch") {
@@ -358,19 +418,25 @@ async function runCall(node, state, step, consistency) {
       if (node.status().suspended !== (sql === "suspend")) return "the status differs";
       results = [{ rows: { arrays: [] } }];
     } else if (verb === "script") {
-      const { rowsAffected } = await node.executeScript(sql);
+      const { rowsAffected } = await database.executeScript(sql);
       results = [{ rowsAffected, rows: { columns: [], arrays: [] } }];
     } else if (verb === "transaction") {
-      results = [{ rows: await node.transaction((tx) => runBlock(tx, block)) }];
+      const work = async (tx) => {
+        const rows = await runBlock(tx, block);
+        if (step.outside) await node.execute(step.outside);
+        return rows;
+      };
+      results = [{ rows: await database.transaction(work) }];
     } else if (verb === "outbox") {
-      await throughOutbox(node.outbox, calls);
+      await throughOutbox(database.outbox, calls);
       return error ? `succeeded instead of failing with ${show(error)}` : undefined;
     } else {
-      results = await node.executeBatch(calls.map((c) => [c.sql, c.params]));
+      results = await database.executeBatch(calls.map((c) => [c.sql, c.params]));
     }
   } catch (e) {
     if (e.name !== "QuorumliteError") throw e;
-    if (error && error.kind === e.kind && error.code === e.code) return undefined;
+    const isSame = error?.kind === e.kind && error.code === e.code;
+    if (isSame && (error.maybe_applied ?? false) === e.maybeApplied) return undefined;
     return `failed with ${e.kind} ${e.code}: ${e.message}, expected ${show(error)}`;
   }
   if (error) return `succeeded instead of failing with ${show(error)}`;

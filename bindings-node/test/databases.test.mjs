@@ -3,7 +3,13 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { Kysely, sql } from "kysely";
 import { open } from "quorumlite";
+import BetterSqlite3 from "quorumlite/compat";
+import { drizzle } from "quorumlite/drizzle";
+import { QuorumliteDialect } from "quorumlite/kysely";
+import { PrismaQuorumlite } from "quorumlite/prisma";
+import { standalone } from "./support.mjs";
 
 test("databases are created, migrated, named in tokens and dropped", async (t) => {
   const migrations = mkdtempSync(join(tmpdir(), "migrations-"));
@@ -16,7 +22,7 @@ test("databases are created, migrated, named in tokens and dropped", async (t) =
   const ann = await node.createDatabase("users/ann", { migrations });
   await node.createDatabase("users/bob");
   await ann.execute("INSERT INTO t VALUES (1)");
-  await ann.close();
+  assert.deepEqual([ann.name, ann.node === node, "close" in ann], ["users/ann", true, false]);
 
   /** @type {number[]} */
   const done = [];
@@ -32,4 +38,41 @@ test("databases are created, migrated, named in tokens and dropped", async (t) =
   await node.dropDatabase("users/bob");
   assert.deepEqual(await node.databases(), ["main", "users/ann"]);
   await assert.rejects(node.database("users/bob"), { code: "CONFIG_DATABASE_UNKNOWN" });
+});
+
+const NOTES = { version: 1, name: "notes", sql: "CREATE TABLE note(text)" };
+
+test("every driver and adapter takes a database, and leaves its node open", async (t) => {
+  const node = await standalone(t);
+  const ann = await node.createDatabase("ann", { migrations: [NOTES] });
+  const insert = "INSERT INTO note VALUES (1)";
+
+  new BetterSqlite3(ann).exec(insert).close();
+  await drizzle(ann).run(insert);
+  const kysely = new Kysely({ dialect: new QuorumliteDialect({ node: ann }) });
+  await sql.raw(insert).execute(kysely);
+  await kysely.destroy();
+  const prisma = await new PrismaQuorumlite({ database: ann }).connect();
+  await prisma.executeRaw({ sql: insert, args: [], argTypes: [] });
+  await prisma.dispose();
+  await (await new PrismaQuorumlite({ database: node }).connect()).dispose();
+
+  assert.equal(await ann.queryValue("SELECT count(*) FROM note"), 4);
+});
+
+test("a failing function stops only its own tenant", async (t) => {
+  const node = await standalone(t);
+  const names = ["users/ann", "users/bob", "users/eve"];
+  const tenants = await Promise.all(names.map((name) => node.createDatabase(name, { migrations: [NOTES] })));
+  const cause = new Error("no such plan");
+  const run = async (tx) => {
+    await tx.executeMany("INSERT INTO note VALUES (?)", [[tx.database]]);
+    if ((await tx.queryValue("SELECT text FROM note")) === "users/bob") throw cause;
+  };
+  await assert.rejects(node.migrateDatabases("users/*", [NOTES, { version: 2, name: "fill", run }]), {
+    message: /users\/bob.*no such plan.*1 of 3/,
+    cause,
+  });
+  const notes = await Promise.all(tenants.map((tenant) => tenant.queryValue("SELECT text FROM note")));
+  assert.deepEqual(notes, ["users/ann", null, "users/eve"]);
 });

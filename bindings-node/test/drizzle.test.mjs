@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { eq, sql } from "drizzle-orm";
 import { integer, sqliteTable, text } from "drizzle-orm/sqlite-core";
 import { npmVersion } from "drizzle-orm/version";
-import { drizzle, migrate } from "quorumlite/drizzle";
+import { drizzle, migrate, watch } from "quorumlite/drizzle";
 import { cluster, directory, standalone } from "./support.mjs";
 
 const person = sqliteTable("person", { id: integer().primaryKey(), name: text() });
@@ -133,4 +133,30 @@ test("a temporary table outlives its statement, and concurrent ones find it", as
   assert.deepEqual(await Promise.all([db.$count(post), db.$count(post)]), [0, 0]);
   await db.run(sql`DROP TABLE temp.post`);
   assert.equal(await db.transaction(() => db.$count(post)), 1);
+});
+
+test("update and delete take a limit", async (t) => {
+  const node = await standalone(t);
+  await node.executeScript(`${TABLES} INSERT INTO person VALUES (2, 'bob'), (3, 'eve');`);
+  const db = drizzle(node);
+  await db.update(person).set({ name: null }).orderBy(person.name).limit(2);
+  const deleted = await db.delete(person).where(sql`name IS NULL`).orderBy(person.id).limit(1).returning();
+  assert.deepEqual(deleted, [{ id: 1, name: null }]);
+  assert.equal(await node.queryValue("SELECT count(*) FROM person"), 2);
+});
+
+test("a live query yields what the query object would return", async (t) => {
+  const node = await standalone(t);
+  await node.executeScript(TABLES);
+  const flags = sqliteTable("post", { id: integer(), hasAuthor: integer("author", { mode: "boolean" }) });
+  const db = drizzle(node);
+  const live = await watch(db.select().from(flags).innerJoin(person, eq(person.id, 1)));
+  const result = (name) => [{ post: { id: 7, hasAuthor: true }, person: { id: 1, name } }];
+  assert.deepEqual(await live.next(), result("ann"));
+  assert.equal(await live.next({ timeoutMs: 0 }), null);
+  await db.update(person).set({ name: "anne" });
+  assert.deepEqual(await live.next(), result("anne"));
+  await live.close();
+  await assert.rejects(watch(db.delete(person)));
+  assert.equal(await node.queryValue("SELECT count(*) FROM person"), 1);
 });

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Kysely, Migrator, sql } from "kysely";
-import { QuorumliteDialect } from "quorumlite/kysely";
+import { CamelCasePlugin, CompiledQuery, Kysely, Migrator, sql } from "kysely";
+import { QuorumliteDialect, watch } from "quorumlite/kysely";
 import { SLOW, cluster, standalone } from "./support.mjs";
 
 function kysely(t, node, config = {}) {
@@ -189,4 +189,16 @@ test("concurrent statements never miss a temporary table", async (t) => {
   // Two concurrent connections again.
   const rows = await db.connection().execute(() => db.selectFrom("t").selectAll().execute());
   assert.deepEqual(rows, [{ a: 1 }]);
+});
+
+test("a live query has the results of its plugins, and writes of any node", async (t) => {
+  const [first, second] = (await cluster(t)).values();
+  await first.executeScript("CREATE TABLE person(first_name); INSERT INTO person VALUES ('ann')");
+  const onCreateConnection = (connection) => connection.executeQuery(CompiledQuery.raw("PRAGMA cache_size = 10"));
+  const db = kysely(t, second, { onCreateConnection }).withPlugin(new CamelCasePlugin());
+  const live = await watch(db.selectFrom("person").selectAll().where("firstName", "!=", "eve"));
+  assert.deepEqual(await live.next(), [{ firstName: "ann" }]);
+  await first.execute("INSERT INTO person VALUES ('bob'), ('eve')");
+  assert.deepEqual(await live.next(), [{ firstName: "ann" }, { firstName: "bob" }]);
+  await live.close();
 });

@@ -9,6 +9,7 @@ import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { open } from "quorumlite";
+import { TestCluster } from "quorumlite/testing";
 
 /** The folder of the package. */
 export const PACKAGE = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -67,27 +68,11 @@ export async function freeAddresses(count) {
   return addresses;
 }
 
-/** Three nodes in this process, n1 being the first; closed with the test. */
+/** Three nodes in this process by their IDs; closed with the test. */
 export async function cluster(t, options = {}) {
-  const nodes = new Map();
-  t.after(() => Promise.all([...nodes.values()].map((n) => n.close())));
-  const dir = directory(t);
-  const addresses = await freeAddresses(3);
-  for (const [i, listen] of addresses.entries()) {
-    const nodeId = `n${i + 1}`;
-    nodes.set(
-      nodeId,
-      await open(join(dir, nodeId), {
-        nodeId,
-        listen,
-        join: i === 0 ? [] : [addresses[0]],
-        secret: "conformance",
-        timeoutMs: 30_000,
-        ...options,
-      }),
-    );
-  }
-  return nodes;
+  const started = await TestCluster.start({ timeoutMs: 30_000, ...options });
+  t.after(() => started.close());
+  return new Map(started.nodes.map((node, i) => [`n${i + 1}`, node]));
 }
 
 /** Runs a program of Node.js; resolves to its status, signal and output. */

@@ -83,13 +83,15 @@ function value(v: unknown, dates: Dates | undefined, location: string): NativeSq
     case "object":
       if (v === null || types.isUint8Array(v)) return v;
       if (RealNumber.is(v)) return Float64Array.of(v.value);
+      // All supported platforms are little-endian, as the stored form is.
+      if (types.isFloat32Array(v)) return new Uint8Array(v.buffer, v.byteOffset, v.byteLength);
   }
   const date = storedDate(v, dates, location);
   if (date !== undefined) return date;
   throw new TypeError(
     `${location}: a value of this kind cannot be stored: ${describe(v)}; convert it to null, a ` +
       "number, bigint, string or Uint8Array first (for example " +
-      "JSON.stringify(object), or null for undefined)",
+      "JSON.stringify(object), Float32Array.from(vector), or null for undefined)",
   );
 }
 
@@ -163,6 +165,18 @@ export function statements(list: unknown, dates: Dates | undefined): NativeSql[]
     }
     throw new TypeError(`${shape}; item ${i + 1} is ${describe(item)}`);
   });
+}
+
+/** The parameters of each run of `executeMany`, as statements without a text. */
+export function parameterRows(rows: unknown, dates: Dates | undefined): NativeSql[] {
+  if (typeof rows !== "object" || rows === null || !(Symbol.iterator in rows)) {
+    const shape =
+      "executeMany takes an array, or another iterable, with the parameters of each run";
+    throw new TypeError(`${shape}; it was given ${describe(rows)}`);
+  }
+  return Array.from(rows as Iterable<unknown>, (row, i) =>
+    bound("", row, dates, `statement ${i + 1}`),
+  );
 }
 
 /** From milliseconds to the seconds of the native addon; undefined and null stay undefined. */

@@ -1,4 +1,4 @@
-/** Opt-in conversion of `Date` parameters. SQLite has no date type. */
+/** The stored form of `Date` parameters. SQLite has no date type. */
 
 import { types } from "node:util";
 import type { Dates } from "./types.js";
@@ -17,14 +17,15 @@ export function storedDate(
   place: string,
 ): string | bigint | undefined {
   if (!types.isDate(v)) return undefined;
-  if (dates === undefined) {
-    throw new TypeError(
-      `${place}: a value of this kind cannot be stored: an object (Date); pass date.toISOString(), ` +
-        'or open the database with the option dates: "iso", "ms" or "seconds"',
-    );
-  }
   const ms = Date.prototype.getTime.call(v);
   if (Number.isNaN(ms)) throw new RangeError(`${place}: the Date is invalid`);
+  if (dates === undefined) return sqliteTime(new Date(ms).toISOString(), place);
   if (dates === "iso") return new Date(ms).toISOString();
   return BigInt(dates === "ms" ? ms : Math.floor(ms / 1000));
+}
+
+/** The form that all languages store (docs/types.md). */
+function sqliteTime(iso: string, place: string): string {
+  if (!/^\d/.test(iso)) throw new RangeError(`${place}: the year must be from 0 to 9999`);
+  return iso.replace("T", " ").replace(/(\.000)?Z$/, "");
 }

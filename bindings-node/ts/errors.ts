@@ -23,6 +23,7 @@ export interface Failure {
   code: string;
   message: string;
   retryable: boolean;
+  maybeApplied: boolean;
   leader: string | null;
   sqliteCode: number | null;
 }
@@ -58,8 +59,13 @@ export class QuorumliteError extends Error {
   readonly kind: ErrorKind;
   /** The stable code, such as `SQLITE_CONSTRAINT_UNIQUE` or `NO_LEADER`: see docs/errors.md. */
   readonly code: string;
-  /** Whether the same call may succeed later without any change. */
+  /** Whether the same call can safely be repeated, and may then succeed. */
   readonly retryable: boolean;
+  /**
+   * Whether the failed write, or a part of it, was or may still be applied. Repeat it only with an
+   * idempotency key, or after checking the data.
+   */
+  readonly maybeApplied: boolean;
   /** The id of the leader, if known. */
   readonly leader: string | null;
   /** SQLite's extended result code, where SQLite failed. */
@@ -72,6 +78,7 @@ export class QuorumliteError extends Error {
     this.kind = failure.kind;
     this.code = failure.code;
     this.retryable = failure.retryable;
+    this.maybeApplied = failure.maybeApplied;
     this.leader = failure.leader;
     this.sqliteCode = failure.sqliteCode;
   }

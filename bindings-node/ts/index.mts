@@ -1,6 +1,7 @@
 // For `import`: the same module that `require` returns, so that there is one of each class.
 export {
   AbortError,
+  Database,
   ErrorCode,
   EventStream,
   Lock,

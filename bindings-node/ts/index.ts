@@ -1,6 +1,7 @@
 /** The public API of `quorumlite`. */
 
 export type { Change, ChangeOf, Commit, FeedOptions, Webhook } from "./changes.js";
+export { Database } from "./database.js";
 export { check, recoverLostQuorum } from "./directory.js";
 export { EventStream } from "./events.js";
 export type { Feed } from "./feed.js";
@@ -12,6 +13,7 @@ export type {
   MigrateOptions,
   Migration,
   MigrationReport,
+  Migrations,
 } from "./migration.js";
 export { Node, open } from "./node.js";
 export type { Outbox, OutboxWrite } from "./outbox.js";

@@ -1,11 +1,12 @@
 /** The types and implementation of `node.migrate`. */
 
 import * as check from "./arguments.js";
+import type { Context } from "./context.js";
 import { QuorumliteError } from "./errors.js";
-import { type NativeMigration, type NativeNode, native } from "./native.js";
+import { type NativeMigration, type NativeMigrator, native } from "./native.js";
 import { call, unwrap } from "./outcome.js";
 import { type Transaction, runCallback } from "./transaction.js";
-import type { Dates, MigrationProgress, SignalOptions } from "./types.js";
+import type { MigrationProgress, SignalOptions } from "./types.js";
 
 type Run = (tx: Transaction) => unknown;
 
@@ -18,6 +19,9 @@ export type Migration = {
   /** Disables foreign keys during the migration and checks them at its end. Use it to rebuild a table. */
   foreignKeysOff?: boolean | undefined;
 } & ({ sql: string; run?: undefined } | { run: Run; sql?: undefined });
+
+/** A folder of files such as `0001_people.sql`, or a list. */
+export type Migrations = string | URL | readonly Migration[];
 
 /** Options of `migrate`. */
 export interface MigrateOptions extends SignalOptions {
@@ -32,8 +36,8 @@ export interface MigrateOptions extends SignalOptions {
 
 /** Options of `createDatabase`. */
 export interface CreateDatabaseOptions extends SignalOptions {
-  /** A folder as for `migrate`. They run in the transaction that creates the database. */
-  migrations?: string | URL | undefined;
+  /** They run in the transaction that creates the database. */
+  migrations?: Migrations | undefined;
 }
 
 /** Options of `migrateDatabases`. */
@@ -70,52 +74,91 @@ function checked(migration: unknown, functions: Map<number, Run>): NativeMigrati
   return { version, name: check.text(m.name, "name"), sql, foreignKeysOff };
 }
 
-/** Implements `node.migrate`. */
+/** The folder or the list for a native migrator, and the functions by version. */
+function nativeMigrations(migrations: unknown) {
+  const functions = new Map<number, Run>();
+  if (!Array.isArray(migrations)) {
+    return { folder: check.path(migrations, "migrations, if not an array,"), list: [], functions };
+  }
+  return { list: migrations.map((migration) => checked(migration, functions)), functions };
+}
+
+/** Runs `migrator` to its end. */
+async function runMigrator(
+  migrator: NativeMigrator,
+  context: Context,
+  functions: Map<number, Run>,
+  signal: AbortSignal | undefined,
+  onProgress: (progress: MigrationProgress) => void = () => {},
+): Promise<MigrationReport> {
+  // If other databases continue after a function has failed, the final error has only its text.
+  let firstFailure: unknown;
+  try {
+    for (;;) {
+      const step = await call(signal, (cancel) => migrator.next(cancel));
+      if ("applied" in step) return step;
+      if ("progress" in step) {
+        onProgress(step.progress);
+        continue;
+      }
+      const { version, transaction } = step;
+      const own = { ...context, database: transaction.database };
+      try {
+        await runCallback(transaction, functions.get(version) as Run, own, signal);
+      } catch (e) {
+        const isConflict = e instanceof QuorumliteError && e.kind === "Conflict";
+        const message = e instanceof Error ? e.message : check.describe(e);
+        if (signal?.aborted || !unwrap(await migrator.reportFailure(message, isConflict))) throw e;
+        if (!isConflict) firstFailure ??= e;
+      }
+    }
+  } catch (e) {
+    if (firstFailure !== undefined && e instanceof QuorumliteError) e.cause = firstFailure;
+    throw e;
+  } finally {
+    await migrator.close();
+  }
+}
+
+/** Implements `database.migrate`. */
 export async function migrate(
-  node: NativeNode,
-  dates: Dates | undefined,
+  context: Context,
   migrations: unknown,
   options: unknown,
 ): Promise<MigrationReport> {
   const o = check.options(options, "migrate", ["dryRun", "timeoutMs", "signal"]);
   const dryRun = check.optional(o.dryRun, "dryRun", check.boolean) ?? false;
   const [timeout, signal] = [check.duration(o.timeoutMs, "timeoutMs"), check.signal(o.signal)];
-  const functions = new Map<number, Run>();
-  const [folder, list] = Array.isArray(migrations)
-    ? [undefined, migrations.map((migration) => checked(migration, functions))]
-    : [check.path(migrations, "migrations, if not an array,"), []];
-  const migrator = unwrap(native.migrator(node, folder, list, dryRun, timeout));
-  try {
-    for (;;) {
-      const step = await call(signal, (cancel) => migrator.next(cancel));
-      if (!("transaction" in step)) return step;
-      try {
-        await runCallback(step.transaction, functions.get(step.version) as Run, dates, signal);
-      } catch (e) {
-        const conflict = e instanceof QuorumliteError && e.kind === "Conflict";
-        if (!conflict || !(await call(undefined, () => migrator.prepareRetry()))) throw e;
-      }
-    }
-  } finally {
-    await migrator.close();
-  }
+  const { folder, list, functions } = nativeMigrations(migrations);
+  const migrator = unwrap(native.migrator(context.native, folder, list, dryRun, timeout));
+  return runMigrator(migrator, context, functions, signal);
+}
+
+/** Implements `node.createDatabase`. */
+export async function createDatabase(context: Context, name: string, options: unknown) {
+  const o = check.options(options, "createDatabase", ["migrations", "signal"]);
+  const signal = check.signal(o.signal);
+  const { folder, list, functions } = nativeMigrations(o.migrations ?? []);
+  const migrator = native.databaseCreator(context.native, name, folder, list);
+  await runMigrator(migrator, context, functions, signal);
 }
 
 /** Implements `node.migrateDatabases`. */
 export async function migrateDatabases(
-  node: NativeNode,
+  context: Context,
   pattern: string,
-  folder: string,
+  migrations: unknown,
   options: unknown,
 ): Promise<number> {
   const o = check.options(options, "migrateDatabases", ["progress", "signal"]);
   const [show, signal] = [o.progress ?? (() => {}), check.signal(o.signal)];
   if (typeof show !== "function") throw new TypeError("progress must be a function");
-  const migrator = native.databasesMigrator(node, pattern, folder);
-  for (let migrated = 0; ;) {
-    const progress = await call(signal, (cancel) => migrator.next(cancel));
-    if (!progress) return migrated;
+  const { folder, list, functions } = nativeMigrations(migrations);
+  const migrator = native.databasesMigrator(context.native, pattern, folder, list);
+  let migrated = 0;
+  await runMigrator(migrator, context, functions, signal, (progress) => {
     migrated = progress.migrated;
     show(progress);
-  }
+  });
+  return migrated;
 }

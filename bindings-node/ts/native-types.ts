@@ -5,7 +5,7 @@ import type { Failure } from "./errors.js";
 import type { NativeChunks, NativeTransaction } from "./generated/native.js";
 import type { MigrationReport } from "./migration.js";
 import type { OutboxWrite } from "./outbox.js";
-import type { BackupProgress, BackupSummary, Event, Value } from "./types.js";
+import type { BackupProgress, BackupSummary, Event, MigrationProgress, Value } from "./types.js";
 
 export type Callback<Argument, Result> = (argument: Argument) => Result;
 
@@ -61,4 +61,6 @@ export type NativeBackupStep = {
   done?: BackupSummary;
 };
 export type NativeMigrationStep =
-  { version: number; transaction: NativeTransaction } | MigrationReport;
+  | { version: number; transaction: NativeTransaction }
+  | { progress: MigrationProgress }
+  | MigrationReport;

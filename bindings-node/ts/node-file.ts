@@ -3,7 +3,8 @@
 import { existsSync } from "node:fs";
 import * as check from "./arguments.js";
 import { type NativeNode, libraryPath, native } from "./native.js";
-import { Node, chosenConsistency, nativeOf } from "./node.js";
+import { contextOf } from "./context.js";
+import { Database } from "./database.js";
 import { unwrap } from "./outcome.js";
 import type { Consistency, NodeOptions } from "./types.js";
 
@@ -11,10 +12,7 @@ import type { Consistency, NodeOptions } from "./types.js";
 export interface FileOptions {
   /** The options of `open`, such as those for joining a cluster. */
   node?: NodeOptions | undefined;
-  /**
-   * How fresh reads are. By default it is the level that was passed to the node, or else
-   * `"acknowledged"` (`"session"` on a dial-out replica).
-   */
+  /** How fresh reads are. The default is the node's level. */
   consistency?: Consistency | undefined;
 }
 
@@ -45,19 +43,18 @@ export class NodeFile {
   /** The path for the driver. */
   readonly path: string;
   readonly #node: NativeNode | undefined;
-  readonly #isBorrowed: boolean;
+  /** Garbage collection of this could close its node. */
+  readonly #borrowed: Database | undefined;
   readonly #pragma: string = "";
 
-  /** Blocks until the node in the directory `source` is open. An open node is borrowed. */
-  constructor(source: string | Node, options: FileOptions | undefined, mustExist: boolean) {
+  /** Blocks until the node in the directory `source` is open. An open database is borrowed. */
+  constructor(source: string | Database, options: FileOptions | undefined, mustExist: boolean) {
     check.refuseNodeOptions(options);
     const consistency = check.optional(options?.consistency, "consistency", check.text);
-    let chosen = options?.node?.consistency;
-    this.#isBorrowed = source instanceof Node;
-    if (source instanceof Node) {
+    if (source instanceof Database) {
       if (options?.node) throw new TypeError("the node is already open: omit the 'node' option");
-      this.#node = nativeOf(source);
-      chosen = chosenConsistency.get(this.#node);
+      this.#borrowed = source;
+      this.#node = contextOf(source).native;
     } else if (mustExist && !exists(source)) {
       // The driver then fails with its own error.
       this.path = source;
@@ -65,7 +62,7 @@ export class NodeFile {
     } else {
       this.#node = unwrap(native.openShared({ config: check.config(source, options?.node) }));
     }
-    const file = native.driverFile(this.#node, consistency ?? chosen);
+    const file = native.driverFile(this.#node, consistency);
     if (file.failure) this.release();
     [this.path, this.#pragma] = unwrap(file);
   }
@@ -90,6 +87,6 @@ export class NodeFile {
 
   /** Call it after the connection has closed. Further calls do nothing. */
   release(): void {
-    if (this.#node && !this.#isBorrowed) unwrap(native.closeShared(this.#node));
+    if (this.#node && !this.#borrowed) unwrap(native.closeShared(this.#node));
   }
 }

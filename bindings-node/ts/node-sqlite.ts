@@ -4,7 +4,7 @@ import { isBuiltin } from "node:module";
 import type * as Real from "node:sqlite";
 import * as check from "./arguments.js";
 import { type FileOptions, NodeFile } from "./node-file.js";
-import { Node } from "./node.js";
+import { Database } from "./database.js";
 import { firstOfAll, isWriteWithRows } from "./single-row.js";
 
 const driver: typeof Real = isBuiltin("node:sqlite") ? require("node:sqlite") : {};
@@ -25,10 +25,10 @@ export class DatabaseSync extends driver.DatabaseSync {
   #file: NodeFile | undefined;
   #isConnected = false;
 
-  /** Opens a data directory or `":memory:"`, or borrows an open node. It blocks until the node is open. */
-  constructor(source: string | Uint8Array | URL | Node, options?: DatabaseSyncOptions) {
+  /** Opens a data directory or `":memory:"`, or borrows an open node or database. It blocks until the node is open. */
+  constructor(source: string | Uint8Array | URL | Database, options?: DatabaseSyncOptions) {
     const name = source instanceof Uint8Array ? Buffer.from(source).toString() : source;
-    const where = name instanceof Node ? name : check.path(name, "path") || ":memory:";
+    const where = name instanceof Database ? name : check.path(name, "path") || ":memory:";
     const acquire = () => new NodeFile(where, options, options?.readOnly === true);
     // Invalid options must fail before the node opens, because nothing could release it then.
     new driver.DatabaseSync(":memory:", { ...options, open: false });

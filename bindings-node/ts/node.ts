@@ -1,70 +1,31 @@
-/** `open` and `Node`: the public API. */
+/** `open` and `Node`: the entry point of the public API, and the calls that concern the cluster. */
 
 import { type InspectOptions, inspect } from "node:util";
 import * as check from "./arguments.js";
-import { maybeInline } from "./inline.js";
-import { backup, upload } from "./backup.js";
-import type { FeedOptions } from "./changes.js";
+import { type Context, MADE_BY_OPEN } from "./context.js";
+import { Database } from "./database.js";
 import { registerNames } from "./errors.js";
 import { type EventStream, toEvents } from "./events.js";
-import { type Feed, createFeed, openFeed } from "./feed.js";
-import { Verbs } from "./generated/verbs.js";
+import { NodeVerbs } from "./generated/node-verbs.js";
 import * as locks from "./lock.js";
 import type { Lock, LockOptions } from "./lock.js";
 import {
   type CreateDatabaseOptions,
   type MigrateDatabasesOptions,
-  type MigrateOptions,
-  type Migration,
-  type MigrationReport,
-  migrate,
+  type Migrations,
+  createDatabase,
   migrateDatabases,
 } from "./migration.js";
 import { type NativeNode, native } from "./native.js";
-import { type Outbox, outboxOf } from "./outbox.js";
 import { call, unwrap } from "./outcome.js";
-import { type QueuedWrite, toQueuedWrite } from "./queue.js";
-import { toResult, toRows, toRowsSync } from "./rows.js";
-import { type Session, toSession } from "./session.js";
-import { type RowStream, toStream } from "./stream.js";
-import type { SubscriptionOptions } from "./subscription.js";
-import { type Transaction, runTransaction } from "./transaction.js";
 import type {
-  BackupOptions,
-  BackupSummary,
-  BackupTarget,
-  Bindable,
-  Dates,
-  CallOptions,
-  Consistency,
-  ExecuteResult,
   LockHolder,
   OpenOptions,
-  QueryOptions,
-  Row,
-  Rows,
-  ScriptSummary,
-  SessionOptions,
   SignalOptions,
-  Sql,
-  Statement,
+  StatementEvent,
   Status,
-  StreamOptions,
-  TransactionOptions,
   VoterOptions,
-  WriteOptions,
 } from "./types.js";
-import { type Watch, openWatch } from "./watch.js";
-
-// Only this module can make a Node.
-const MADE_BY_OPEN = Symbol("made by open");
-let make: (opened: NativeNode, dates: Dates | undefined) => Node;
-
-/** The `consistency` that the application passed when it opened each node, if any. */
-export const chosenConsistency = new WeakMap<NativeNode, Consistency | undefined>();
-
-/** The native side of a node, for the drivers. */
-export let nativeOf: (node: Node) => NativeNode;
 
 /**
  * Opens a node in the data directory `dir`, creating it if needed. Without `listen`, the node is
@@ -97,363 +58,96 @@ export async function open(dir: string | URL, options?: OpenOptions): Promise<No
     (cancel) => native.open(checked, cancel),
     (late) => void late.close(),
   );
-  chosenConsistency.set(opened, options?.consistency);
-  return make(opened, dates);
+  return new Node(MADE_BY_OPEN, { native: opened, database: opened.name, dates, hook: {} });
 }
 
 /**
  * A cluster member or standalone database in this process, created by `open`.
  *
- * A write that is aborted or times out **may still be applied**. Any call that needs the cluster
- * may reject with a `QuorumliteError` of kind `Unavailable` or `Timeout`, and with `Closed` after
- * `close`. Invalid arguments cause a `TypeError` or `RangeError`, and an aborted `signal` causes an
- * `AbortError`. Timeouts are in milliseconds.
+ * It has the calls that concern the cluster. It is also the `Database` that it was opened with,
+ * which is `main` by default, and the notes on that class apply to all its calls.
  */
-export class Node extends Verbs {
+export class Node extends NodeVerbs {
+  readonly #context: Context;
   readonly #native: NativeNode;
-  readonly #dates: Dates | undefined;
   #closing: Promise<void> | undefined;
-  /** The handle from `open`. Garbage collection of that would close the node. */
-  #opened: Node = this;
 
   static {
-    make = (opened, dates) => new Node(MADE_BY_OPEN, opened, dates);
-    nativeOf = (node) => node.#native;
-    registerNames([this.prototype, Verbs.prototype].flatMap(Object.getOwnPropertyNames));
+    registerNames([this.prototype, NodeVerbs.prototype].flatMap(Object.getOwnPropertyNames));
   }
 
-  private constructor(token: symbol, opened: NativeNode, dates: Dates | undefined) {
-    if (token !== MADE_BY_OPEN) {
-      throw new TypeError("Node has no public constructor: use open(dir, options)");
+  /** @internal */
+  constructor(token: symbol, context: Context) {
+    super(token, context);
+    this.#context = context;
+    this.#native = context.native;
+  }
+
+  /**
+   * Returns the database `name`, which works until the node is closed. See docs/databases.md.
+   *
+   * @throws {@link QuorumliteError} `Config` if there is none (`CONFIG_DATABASE_UNKNOWN`).
+   * @example
+   * ```ts
+   * await node.createDatabase("users/ann");
+   * const ann = await node.database("users/ann");
+   * await ann.execute("CREATE TABLE note(text TEXT)");
+   * ```
+   */
+  async database(name: string, options?: SignalOptions): Promise<Database> {
+    check.text(name, "name");
+    const signal = check.signalOption(options, "database");
+    const found = await call(signal, (cancel) => native.database(this.#native, name, cancel));
+    return new Database(MADE_BY_OPEN, { ...this.#context, native: found, database: name }, this);
+  }
+
+  /**
+   * Creates a database on all nodes, and returns it.
+   *
+   * @param name 1 to 200 bytes that would be a valid relative path, such as `users/ann`.
+   * @throws {@link QuorumliteError}
+   * - `Config` if it exists (`CONFIG_EXISTS`), or the name is invalid
+   *   (`CONFIG_INVALID`).
+   * - Other kinds if a migration fails. Nothing is created.
+   */
+  async createDatabase(name: string, options?: CreateDatabaseOptions): Promise<Database> {
+    await createDatabase(this.#context, check.text(name, "name"), options);
+    return this.database(name);
+  }
+
+  /**
+   * Applies migrations to all databases that match `pattern`, and returns how many had pending
+   * ones. After a crash or an error, calling this again continues with those that are left.
+   *
+   * @param pattern Such as `users/*`. A `*` stands for any text, and never matches `main`.
+   * @param migrations As for `migrate`. A function finds the name in `tx.database`.
+   * @throws {@link QuorumliteError} As for `migrate`. If a database fails, the others are still
+   * migrated, and the error then names the first one.
+   */
+  async migrateDatabases(
+    pattern: string,
+    migrations: Migrations,
+    options?: MigrateDatabasesOptions,
+  ): Promise<number> {
+    return migrateDatabases(this.#context, check.text(pattern, "pattern"), migrations, options);
+  }
+
+  /**
+   * Calls `hook` after each statement, batch, script and commit, or stops with `null`. It covers
+   * this handle with its databases, transactions and sessions, and so Kysely, Drizzle and Prisma.
+   * It replaces any earlier hook, and runs in the caller's asynchronous context. Its exceptions
+   * become warnings. See docs/tracing.md.
+   *
+   * @example
+   * ```ts
+   * node.onStatement(({ sql, durationMs }) => console.log(sql, durationMs));
+   * ```
+   */
+  onStatement(hook: ((event: StatementEvent) => void) | null): void {
+    if (hook !== null && typeof hook !== "function") {
+      throw new TypeError(`onStatement takes a function or null, not ${check.describe(hook)}`);
     }
-    super(opened);
-    this.#native = opened;
-    this.#dates = dates;
-  }
-
-  /**
-   * Runs one write on the cluster and waits until it is committed. Any node accepts writes. A write
-   * is retried across leader changes and applied at most once.
-   *
-   * @throws {@link QuorumliteError}
-   * - `Sql` if the SQL or its parameters are invalid.
-   * - `Constraint` if the data violates a constraint.
-   * - `Forbidden` if the statement needs a session, as ATTACH and BEGIN do.
-   * - `Busy` if a transaction held the write lock too long, or the statement exceeds 16 MiB.
-   * - `Unavailable` if there is no leader or no quorum.
-   * - `Timeout` if the deadline passed. The error code says whether the write may still be applied.
-   *   Retrying with the same `key` is safe.
-   * - `Config` if the key belongs to another write (`CONFIG_KEY_REUSED`).
-   * @example
-   * ```ts
-   * const result = await node.execute("INSERT INTO person(name) VALUES (?)", ["ann"]);
-   * console.log(result.rowsAffected, result.lastInsertRowid);
-   * ```
-   */
-  async execute<R = Row, P extends object = object>(
-    sql: string | Sql,
-    params?: Bindable<P> | null,
-    options?: WriteOptions,
-  ): Promise<ExecuteResult<R>> {
-    const statement = check.statement(sql, params, this.#dates);
-    const o = check.writeOptions(options, "execute");
-    return toResult<R>(
-      await call(o.signal, (cancel) => this.#native.execute(statement, o.native, cancel)),
-    );
-  }
-
-  /**
-   * Runs several statements as one atomic write, with one result each.
-   *
-   * @throws {@link QuorumliteError} As for `execute`. The message names the statement that failed.
-   * @example
-   * ```ts
-   * await node.executeBatch([
-   *   ["INSERT INTO person(name) VALUES (?)", ["ann"]],
-   *   "DELETE FROM person WHERE name IS NULL",
-   * ]);
-   * ```
-   */
-  async executeBatch(
-    statements: Iterable<Statement> & object,
-    options?: WriteOptions,
-  ): Promise<ExecuteResult[]> {
-    const batch = check.statements(statements, this.#dates);
-    const o = check.writeOptions(options, "executeBatch");
-    const results = await call(o.signal, (cancel) =>
-      this.#native.executeBatch(batch, o.native, cancel),
-    );
-    return Promise.all(results.map((r) => toResult<Row>(r)));
-  }
-
-  /**
-   * Queues a write without waiting for its commit. Queued writes are sent in groups but succeed or
-   * fail independently. Each is retried until it is applied, exactly once and in call order. Use
-   * `wait()` on the returned object for the result; otherwise a failure is only logged.
-   *
-   * The queue is in memory, so unsent writes are lost if the process dies. `close` drains it for up
-   * to 5 seconds.
-   *
-   * @throws {@link QuorumliteError} `Busy` if the queue stayed full (16,384 writes or 16 MiB) until
-   * the timeout. The write was not queued.
-   * @example
-   * ```ts
-   * for (const name of ["ann", "bob"]) {
-   *   await node.enqueue("INSERT INTO person(name) VALUES (?)", [name]);
-   * }
-   * await node.flush();
-   * ```
-   */
-  async enqueue<P extends object = object>(
-    sql: string | Sql,
-    params?: Bindable<P> | null,
-    options?: WriteOptions,
-  ): Promise<QueuedWrite> {
-    const statement = check.statement(sql, params, this.#dates);
-    const o = check.writeOptions(options, "enqueue");
-    return toQueuedWrite(
-      await call(o.signal, (cancel) => this.#native.enqueue(statement, o.native, cancel)),
-    );
-  }
-
-  /** The durable outbox of this node's directory, for writes that must work offline. */
-  get outbox(): Outbox {
-    return outboxOf(this.#native, this.#dates);
-  }
-
-  /**
-   * Runs a query and returns all its rows, as objects keyed by column name. `params` is an array for
-   * `?`, or an object for `:name`. The row type `R` is not checked at run time.
-   *
-   * @throws {@link QuorumliteError}
-   * - `Sql` if the SQL or its parameters are invalid.
-   * - `Forbidden` if the statement writes.
-   * - `Busy` if the result exceeds 64 MiB. Use `queryStream` instead.
-   * - `Unavailable` if the consistency level or the staleness limit cannot be met.
-   * - `Timeout` if the deadline passed.
-   * @example
-   * ```ts
-   * const select = "SELECT id, name FROM person WHERE name = :name";
-   * const rows = await node.query<{ id: number; name: string }>(select, { name: "ann" });
-   * console.log(rows[0]); // { id: 1, name: 'ann' }
-   * ```
-   */
-  async query<R = Row, P extends object = object>(
-    sql: string | Sql,
-    params?: Bindable<P> | null,
-    options?: QueryOptions,
-  ): Promise<Rows<R>> {
-    const statement = check.statement(sql, params, this.#dates);
-    const o = options === undefined ? undefined : check.queryOptions(options, "query");
-    const rows = await call(o?.signal, (cancel) =>
-      maybeInline((may) => this.#native.query(statement, o?.native, may && !this.closed, cancel)),
-    );
-    return toRows<R>(rows);
-  }
-
-  /**
-   * Runs a query synchronously. It blocks the event loop for microseconds for a small local read,
-   * and up to `timeoutMs` otherwise.
-   *
-   * @throws {@link QuorumliteError} As for `query`.
-   */
-  querySync<R = Row, P extends object = object>(
-    sql: string | Sql,
-    params?: Bindable<P> | null,
-    options?: Omit<QueryOptions, "signal">,
-  ): Rows<R> {
-    const statement = check.statement(sql, params, this.#dates);
-    const o = options === undefined ? undefined : check.querySyncOptions(options, "querySync");
-    return toRowsSync<R>(unwrap(this.#native.querySync(statement, o?.native)));
-  }
-
-  /**
-   * Streams a result of any size from one snapshot, in bounded memory. `timeoutMs` applies to each
-   * fetch.
-   *
-   * @throws {@link QuorumliteError}
-   * - `Busy` if too many streams are open, or this one was idle for too long.
-   * - Other kinds as for `query`.
-   * @example
-   * ```ts
-   * for await (const row of await node.queryStream("SELECT name FROM person")) {
-   *   console.log(row.name);
-   * }
-   * ```
-   */
-  async queryStream<R = Row, P extends object = object>(
-    sql: string | Sql,
-    params?: Bindable<P> | null,
-    options?: StreamOptions,
-  ): Promise<RowStream<R>> {
-    const statement = check.statement(sql, params, this.#dates);
-    const { native: given, signal } = check.streamOptions(options, "queryStream");
-    const opened = await call(
-      signal,
-      (cancel) => this.#native.queryStream(statement, given, cancel),
-      (late) => late.close(),
-    );
-    return toStream<R>(opened, signal);
-  }
-
-  /**
-   * Starts a live query. It yields the result at once, and again whenever a write on any node has
-   * changed it. A slow consumer gets only the newest result.
-   *
-   * @throws {@link QuorumliteError}
-   * - `Sql` if the query is invalid, or becomes invalid after a schema change.
-   * - `Forbidden` if the statement writes.
-   * - `Closed` if the node closes during the iteration.
-   * @example
-   * ```ts
-   * for await (const rows of await node.watch("SELECT name FROM person")) {
-   *   console.log(rows.map((row) => row.name));
-   * }
-   * ```
-   */
-  async watch<R = Row, P extends object = object>(
-    sql: string | Sql,
-    params?: Bindable<P> | null,
-    options?: SubscriptionOptions,
-  ): Promise<Watch<R>> {
-    const statement = check.statement(sql, params, this.#dates);
-    return openWatch<R>(this.#native, statement, check.signalOption(options, "watch"));
-  }
-
-  /**
-   * Runs `work` in a transaction, commits, and returns its result.
-   *
-   * **`work` may run more than once**: it is retried if another write changed what it read, so its
-   * other side effects must be safe to repeat. An exception rolls back and is rethrown.
-   *
-   * @throws {@link QuorumliteError}
-   * - `Conflict` if the last attempt also conflicted. Nothing was applied.
-   * - `Timeout` if the deadline passed. The error code says whether the commit may still be
-   *   applied.
-   * - `AlreadyCommitted` if a transaction with this `key` has already committed.
-   * @example
-   * ```ts
-   * const paid = await node.transaction(async (tx) => {
-   *   const [row] = await tx.query<{ balance: number }>("SELECT balance FROM account WHERE id = 1");
-   *   if (!row || row.balance < 30) return false;
-   *   await tx.execute("UPDATE account SET balance = ? WHERE id = 1", [row.balance - 30]);
-   *   return true;
-   * });
-   * ```
-   */
-  async transaction<T>(
-    work: (tx: Transaction) => T | PromiseLike<T>,
-    options?: TransactionOptions,
-  ): Promise<T> {
-    if (typeof work !== "function") {
-      throw new TypeError(`transaction takes a function, not ${check.describe(work)}`);
-    }
-    const o = check.transactionOptions(options, "transaction");
-    return runTransaction(unwrap(this.#native.attempts(o.native)), work, this.#dates, o.signal);
-  }
-
-  /**
-   * Opens a SQLite connection of its own, which accepts BEGIN and COMMIT as SQL. For application code,
-   * `transaction` is simpler.
-   *
-   * @example
-   * ```ts
-   * const session = node.session();
-   * try {
-   *   await session.execute("BEGIN");
-   *   await session.execute("INSERT INTO person(name) VALUES (?)", ["ann"]);
-   *   await session.execute("COMMIT");
-   * } finally {
-   *   await session.close();
-   * }
-   * ```
-   */
-  session(options?: SessionOptions): Session {
-    const o = check.sessionOptions(options, "session");
-    const busyTimeout = check.duration(o.given.busyTimeoutMs, "busyTimeoutMs");
-    return toSession(unwrap(this.#native.session(o.native, busyTimeout)), this.#dates);
-  }
-
-  /**
-   * Runs a SQL script, such as the output of `.dump`. A script without BEGIN and COMMIT is one
-   * transaction, whatever its size.
-   * `timeoutMs` applies to each statement, 60 seconds by default.
-   *
-   * @throws {@link QuorumliteError}
-   * - `Sql` if the script is invalid or ends inside a transaction.
-   * - Other kinds as for `execute`. The message names the line.
-   * @example
-   * ```ts
-   * await node.executeScript("CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');");
-   * ```
-   */
-  async executeScript(script: string, options?: CallOptions): Promise<ScriptSummary> {
-    const text = check.text(script, "script");
-    const { timeout, signal } = check.callOptions(options, "executeScript");
-    return call(signal, (cancel) => this.#native.executeScript(text, { timeout }, cancel));
-  }
-
-  /**
-   * Runs a script from a file of any size.
-   *
-   * @throws {@link QuorumliteError}
-   * - `Unavailable` if the file cannot be read (`DISK_ERROR`).
-   * - Other kinds as for `executeScript`.
-   */
-  async executeScriptFile(path: string | URL, options?: CallOptions): Promise<ScriptSummary> {
-    const file = check.path(path, "path");
-    const { timeout, signal } = check.callOptions(options, "executeScriptFile");
-    return call(signal, (cancel) => this.#native.executeScriptFile(file, { timeout }, cancel));
-  }
-
-  /**
-   * Writes an online backup: one snapshot that includes everything this handle has written or read.
-   * The file appears only once it is complete and verified.
-   *
-   * For a stream, the backup is first staged and verified in the data directory. The stream is not
-   * ended.
-   *
-   * @throws {@link QuorumliteError}
-   * - `Config` if the file exists without `overwrite`, or cannot be created.
-   * - `Unavailable` if the disk is full or has failed (`BACKUP_FAILED`).
-   * - `Corruption` if the local database is damaged.
-   * @example
-   * ```ts
-   * const { bytes, index } = await node.backup("backup.db", { overwrite: true });
-   * ```
-   */
-  async backup(path: string | URL | BackupTarget, options?: BackupOptions): Promise<BackupSummary> {
-    return backup(this.#native, path, options);
-  }
-
-  /**
-   * Replaces the database on all nodes with a SQLite file or a SQL dump, optionally gzipped. The
-   * file is checked first, and then replaces the old contents in one transaction, which holds the
-   * write lock. Each node needs about four times its size in free space. A stream is read to its end
-   * first.
-   *
-   * @throws {@link QuorumliteError}
-   * - `Config` if the file is unreadable or damaged (`CONFIG_LOAD`).
-   * - Other kinds as for `execute`.
-   * @example
-   * ```ts
-   * await node.load("backup.db");
-   * ```
-   */
-  async load(
-    path: string | URL | AsyncIterable<Uint8Array>,
-    options?: SignalOptions,
-  ): Promise<BackupSummary> {
-    const signal = check.signalOption(options, "load");
-    let summary: BackupSummary;
-    if (typeof path === "object" && path !== null && Symbol.asyncIterator in path) {
-      summary = await upload(this.#native, path, signal);
-    } else {
-      const file = check.path(path, "path");
-      summary = await call(signal, (cancel) => native.load(this.#native, file, cancel));
-    }
-    for (const warning of summary.warnings) process.emitWarning(warning, "QuorumliteWarning");
-    return summary;
+    this.#context.hook.current = hook ?? undefined;
   }
 
   /**
@@ -479,37 +173,6 @@ export class Node extends Verbs {
    */
   events(): EventStream {
     return toEvents(unwrap(this.#native.events()));
-  }
-
-  /**
-   * Creates a feed, which records each later change until it is acknowledged. Does nothing if the
-   * feed exists with the same definition, so every instance may call it at start.
-   *
-   * @throws {@link QuorumliteError} `CONFIG_FEED` for an invalid name, table, size limit or webhook;
-   * `CONFIG_EXISTS` if the feed has another definition.
-   */
-  async createFeed(name: string, options?: FeedOptions): Promise<void> {
-    return createFeed(this.#native, check.text(name, "name"), options);
-  }
-
-  /**
-   * Opens a consumer that starts after the feed's last acknowledgement. If another consumer is
-   * active, this call does not wait: it returns a standby.
-   *
-   * @throws {@link QuorumliteError} `Config` if there is no such feed (`CONFIG_FEED_UNKNOWN`), or
-   * it has a webhook.
-   * @example
-   * ```ts
-   * await node.createFeed("audit", { tables: ["person"] });
-   * const feed = await node.feed("audit");
-   * for await (const commit of feed) {
-   *   for (const change of commit.changes) console.log(change.op, change.after);
-   *   await feed.ack(commit.position);
-   * }
-   * ```
-   */
-  async feed<R = Row>(name: string, options?: SubscriptionOptions): Promise<Feed<R>> {
-    return openFeed<R>(this.#native, check.text(name, "name"), check.signalOption(options, "feed"));
   }
 
   /**
@@ -570,92 +233,6 @@ export class Node extends Verbs {
    */
   watchLock(name: string, options?: SignalOptions): AsyncGenerator<LockHolder | null, void> {
     return locks.watchLock(this.#native, name, check.signalOption(options, "watchLock"));
-  }
-
-  /**
-   * Applies pending migrations from a list, or from a folder of files such as `0001_people.sql`.
-   * Each is atomic and is applied once per cluster, even with concurrent callers. Afterwards this
-   * node reads the new schema.
-   *
-   * @throws {@link QuorumliteError}
-   * - `Config` if the migrations are unreadable, an applied one was changed or removed, or a new
-   *   one precedes an applied one.
-   * - `Timeout` if another caller is still migrating (`TIMEOUT`).
-   * - Other kinds if a migration fails. Earlier ones stay applied, and retrying is safe.
-   * @example
-   * ```ts
-   * const { applied } = await node.migrate([
-   *   { version: 1, name: "notes", sql: "CREATE TABLE note(id INTEGER PRIMARY KEY)" },
-   *   { version: 2, name: "body", sql: "ALTER TABLE note ADD COLUMN body TEXT" },
-   * ]);
-   * ```
-   */
-  async migrate(
-    migrations: string | URL | readonly Migration[],
-    options?: MigrateOptions,
-  ): Promise<MigrationReport> {
-    return migrate(this.#native, this.#dates, migrations, options);
-  }
-
-  /**
-   * Returns a handle whose SQL, live queries, feeds, keys, migrations and backups use the database
-   * `name`. Its other methods act on the node. It is cheap, needs no `close`, and works until the
-   * node is closed. See docs/databases.md.
-   *
-   * @throws {@link QuorumliteError} `Config` if there is none (`CONFIG_DATABASE_UNKNOWN`).
-   * @example
-   * ```ts
-   * await node.createDatabase("users/ann");
-   * const ann = await node.database("users/ann");
-   * await ann.execute("CREATE TABLE note(text TEXT)");
-   * ```
-   */
-  async database(name: string, options?: SignalOptions): Promise<Node> {
-    check.text(name, "name");
-    const signal = check.signalOption(options, "database");
-    return this.#wrap(await call(signal, (cancel) => native.database(this.#native, name, cancel)));
-  }
-
-  /**
-   * Creates a database on all nodes, and returns a handle on it, as `database` does.
-   *
-   * @param name 1 to 200 bytes that would be a valid relative path, such as `users/ann`.
-   * @throws {@link QuorumliteError}
-   * - `Config` if it exists (`CONFIG_EXISTS`), or the name is invalid
-   *   (`CONFIG_INVALID`).
-   * - Other kinds if a migration fails. Nothing is created.
-   */
-  async createDatabase(name: string, options?: CreateDatabaseOptions): Promise<Node> {
-    const o = check.options(options, "createDatabase", ["migrations", "signal"]);
-    const folder = check.optional(o.migrations, "migrations", check.path);
-    const created = await call(check.signal(o.signal), (cancel) =>
-      native.createDatabase(this.#native, check.text(name, "name"), folder, cancel),
-    );
-    return this.#wrap(created);
-  }
-
-  #wrap(handle: NativeNode): Node {
-    const database = make(handle, this.#dates);
-    database.#opened = this.#opened;
-    chosenConsistency.set(handle, chosenConsistency.get(this.#native));
-    return database;
-  }
-
-  /**
-   * Applies a folder of migrations to all databases that match `pattern`, and returns how many had
-   * pending ones. After a crash or an error, calling this again continues with those that are left.
-   *
-   * @param pattern Such as `users/*`. A `*` stands for any text, and never matches `main`.
-   * @throws {@link QuorumliteError} As for `migrate`. If a database fails, the others are still
-   * migrated, and the error then names the first one.
-   */
-  async migrateDatabases(
-    pattern: string,
-    migrations: string | URL,
-    options?: MigrateDatabasesOptions,
-  ): Promise<number> {
-    const folder = check.path(migrations, "migrations");
-    return migrateDatabases(this.#native, check.text(pattern, "pattern"), folder, options);
   }
 
   /** Returns this node's metrics in the Prometheus text format, without waiting. */

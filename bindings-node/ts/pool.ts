@@ -1,11 +1,11 @@
 /** `SessionPool`: the connections of Kysely, Drizzle and Prisma, none of which retries after a conflict. */
 
 import { QuorumliteError } from "./errors.js";
-import { native } from "./native.js";
-import { type Node, chosenConsistency, nativeOf } from "./node.js";
+import { contextOf } from "./context.js";
+import type { Database } from "./database.js";
 import { inOrder } from "./order.js";
 import type { Session } from "./session.js";
-import type { Consistency, SessionOptions } from "./types.js";
+import type { SessionOptions } from "./types.js";
 
 /** A day, the longest duration that an option accepts. */
 const STANDALONE_BUSY_TIMEOUT_MS = 86_400_000;
@@ -18,7 +18,7 @@ export type Within = <T>(work: (session: Session) => Promise<T>) => Promise<T>;
 
 /** Lends any number of sessions. The last one returned is the next one lent. */
 export class SessionPool {
-  readonly #node: Node;
+  readonly #database: Database;
   readonly #options: SessionOptions;
   readonly #idle: Session[] = [];
   /**
@@ -32,16 +32,12 @@ export class SessionPool {
    * On SQLite these libraries queue transactions for one connection, so a burst neither conflicts
    * nor times out, and reads see every write. The defaults here have the same effect.
    */
-  constructor(node: Node, options: SessionOptions = {}) {
-    const own = nativeOf(node);
+  constructor(database: Database, options: SessionOptions = {}) {
+    const own = contextOf(database).native;
     const wait = own.status().value?.address ? CLUSTER_BUSY_TIMEOUT_MS : STANDALONE_BUSY_TIMEOUT_MS;
-    this.#node = node;
+    this.#database = database;
     this.#options = {
       ...options,
-      consistency:
-        options.consistency ??
-        chosenConsistency.get(own) ??
-        (native.driverConsistency(own) as Consistency),
       lossyText: options.lossyText ?? true,
       transactionMode: options.transactionMode ?? "immediate",
       busyTimeoutMs: options.busyTimeoutMs ?? wait,
@@ -50,7 +46,7 @@ export class SessionPool {
 
   /** A session with the pool's options, which the caller closes. */
   create(): Session {
-    return this.#node.session(this.#options);
+    return this.#database.session(this.#options);
   }
 
   async acquire(): Promise<Session> {
@@ -133,6 +129,7 @@ export function checkInTransaction(isOpen: boolean): void {
     code: "CONFIG_TRANSACTION_OVER",
     message: "the transaction has ended or was rolled back by an error: begin a new one",
     retryable: false,
+    maybeApplied: false,
     leader: null,
     sqliteCode: null,
   });

@@ -83,3 +83,8 @@ export async function toTransactionResult<R>(
     rows: await toRows<R>(from.rows()),
   };
 }
+
+/** The result of `queryValue`. */
+export function firstValue<V extends Value>(rows: Rows): V | null {
+  return (rows.arrays[0]?.[0] ?? null) as V | null;
+}

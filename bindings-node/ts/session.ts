@@ -1,6 +1,9 @@
 /** `Session`: a SQLite connection. */
 
 import * as check from "./arguments.js";
+import type { Context } from "./context.js";
+import { interceptedRows } from "./live-query.js";
+import { traced } from "./tracing.js";
 import { maybeInline } from "./inline.js";
 import type { NativeSession, NativeSql } from "./native.js";
 import { inOrder } from "./order.js";
@@ -9,7 +12,6 @@ import { toRows, toTransactionResult } from "./rows.js";
 import { batches } from "./stream.js";
 import type {
   Bindable,
-  Dates,
   Row,
   SignalOptions,
   Sql,
@@ -23,7 +25,7 @@ import type {
 const MADE_BY_NODE = Symbol("made by session");
 
 /** Makes the public form of a session. */
-export let toSession: (from: NativeSession, dates: Dates | undefined) => Session;
+export let toSession: (from: NativeSession, context: Context) => Session;
 
 type DriverCall = [sql: string, params: unknown, signal?: AbortSignal | undefined];
 
@@ -49,22 +51,22 @@ export let queryBatches: <R>(session: Session, ...args: DriverCall) => AsyncGene
  */
 export class Session {
   readonly #native: NativeSession;
-  readonly #dates: Dates | undefined;
+  readonly #context: Context;
   readonly #inOrder = inOrder();
   #closing: Promise<void> | undefined;
 
   static {
-    toSession = (from, dates) => new Session(MADE_BY_NODE, from, dates);
+    toSession = (from, context) => new Session(MADE_BY_NODE, from, context);
     executeUnlimited = (session, ...args) => session.#executeUnlimited(...args);
     queryBatches = (session, ...args) => session.#queryBatches(...args);
   }
 
-  private constructor(token: symbol, from: NativeSession, dates: Dates | undefined) {
+  private constructor(token: symbol, from: NativeSession, context: Context) {
     if (token !== MADE_BY_NODE) {
       throw new TypeError("Session has no public constructor: use node.session()");
     }
     this.#native = from;
-    this.#dates = dates;
+    this.#context = context;
   }
 
   /**
@@ -83,9 +85,11 @@ export class Session {
     params?: Bindable<P> | null,
     options?: SignalOptions,
   ): Promise<TransactionResult<R>> {
-    const statement = check.statement(sql, params, this.#dates);
+    const statement = check.statement(sql, params, this.#context.dates);
     const signal = check.signalOption(options, "execute");
-    const [result] = await this.#inOrder(() => this.#execute(statement, false, signal));
+    const [result] = await traced(this.#context, statement[0], () =>
+      this.#inOrder(() => this.#execute(statement, false, signal)),
+    );
     return toTransactionResult<R>(result);
   }
 
@@ -98,9 +102,11 @@ export class Session {
   }
 
   async #executeUnlimited<R>(...[sql, params, signal]: DriverCall): Promise<TransactionResult<R>> {
-    const statement = check.statement(sql, params, this.#dates);
+    const statement = check.statement(sql, params, this.#context.dates);
+    const rows = interceptedRows<R>(this.#context, statement);
+    if (rows) return { rows: await rows, rowsAffected: 0, lastInsertRowid: 0 };
     // A later `close` must wait for the last batch.
-    return this.#inOrder(async () => {
+    const execute = async () => {
       const [first, rest] = await this.#execute(statement, true, signal);
       const result = await toTransactionResult<R>(first);
       if (rest === null) return result;
@@ -109,19 +115,21 @@ export class Session {
         (result.rows.arrays as (readonly Value[])[]).push(...rows.arrays);
       }
       return result;
-    });
+    };
+    return traced(this.#context, sql, () => this.#inOrder(execute));
   }
 
   async *#queryBatches<R>(...[sql, params, signal]: DriverCall): AsyncGenerator<R[]> {
-    const statement = check.statement(sql, params, this.#dates);
-    const [first, rest] = await this.#inOrder(async () => {
+    const statement = check.statement(sql, params, this.#context.dates);
+    const start = async () => {
       const lazy = await call(
         signal,
         (cancel) => this.#native.queryStream(statement, cancel),
         (late) => late?.close(),
       );
       return lazy ? ([null, lazy] as const) : await this.#execute(statement, true, signal);
-    });
+    };
+    const [first, rest] = await traced(this.#context, sql, () => this.#inOrder(start));
     try {
       if (first !== null) yield await toRows<R>(first.rows());
       if (rest !== null) yield* batches<R>(rest, signal);
@@ -139,10 +147,10 @@ export class Session {
     statements: Iterable<Statement> & object,
     options?: SignalOptions,
   ): Promise<TransactionResult[]> {
-    const batch = check.statements(statements, this.#dates);
+    const batch = check.statements(statements, this.#context.dates);
     const signal = check.signalOption(options, "executeBatch");
-    const results = await this.#inOrder(() =>
-      call(signal, (cancel) => this.#native.executeBatch(batch, cancel)),
+    const results = await traced(this.#context, batch, () =>
+      this.#inOrder(() => call(signal, (cancel) => this.#native.executeBatch(batch, cancel))),
     );
     return Promise.all(results.map((result) => toTransactionResult<Row>(result)));
   }

@@ -1,46 +1,49 @@
 /** `Transaction` and its retry loop. */
 
 import * as check from "./arguments.js";
+import type { Context } from "./context.js";
+import { within } from "./enclosing.js";
 import { QuorumliteError } from "./errors.js";
 import type { NativeAttempts, NativeTransaction } from "./native.js";
 import { type InOrder, inOrder } from "./order.js";
 import { call, unwrap } from "./outcome.js";
-import { toRows, toTransactionResult } from "./rows.js";
+import { firstValue, toRows, toTransactionResult } from "./rows.js";
 import { type RowStream, toStream } from "./stream.js";
-import type { Bindable, Dates, Row, Rows, Sql, Statement, TransactionResult } from "./types.js";
+import { type Traced, traced } from "./tracing.js";
+import type { Bindable, Row, Rows, Sql, Statement, TransactionResult, Value } from "./types.js";
 
 // Only this module can make a Transaction.
 const MADE_BY_NODE = Symbol("made by transaction");
 let make: (
   native: NativeTransaction,
   inOrder: InOrder,
-  dates: Dates | undefined,
+  context: Context,
   signal: AbortSignal | undefined,
 ) => Transaction;
 
 /**
  * An interactive transaction, passed to the callback of `node.transaction`.
  *
- * It runs on a local snapshot taken at its first statement and sees its own writes. Other writers
- * wait only if it holds the write lock (`TransactionMode`). Statements run in call order. After a
+ * By default it holds the write lock from its first statement on (`TransactionMode`). It sees its
+ * own writes. Statements run in call order. After a
  * failed statement the transaction continues as in SQLite.
  */
 export class Transaction {
   readonly #native: NativeTransaction;
-  readonly #dates: Dates | undefined;
+  readonly #context: Context;
   readonly #inOrder: InOrder;
   readonly #signal: AbortSignal | undefined;
 
   static {
-    make = (native, inOrder, dates, signal) =>
-      new Transaction(MADE_BY_NODE, native, inOrder, dates, signal);
+    make = (native, inOrder, context, signal) =>
+      new Transaction(MADE_BY_NODE, native, inOrder, context, signal);
   }
 
   private constructor(
     token: symbol,
     native: NativeTransaction,
     inOrder: InOrder,
-    dates: Dates | undefined,
+    context: Context,
     signal: AbortSignal | undefined,
   ) {
     if (token !== MADE_BY_NODE) {
@@ -49,9 +52,14 @@ export class Transaction {
       );
     }
     this.#native = native;
-    this.#dates = dates;
+    this.#context = context;
     this.#inOrder = inOrder;
     this.#signal = signal;
+  }
+
+  /** Runs a statement after the earlier ones. */
+  #run<T>(sql: Traced, start: () => Promise<T>): Promise<T> {
+    return traced(this.#context, sql, () => this.#inOrder(start));
   }
 
   /**
@@ -67,11 +75,35 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<Rows<R>> {
-    const statement = check.statement(sql, params, this.#dates);
-    const rows = await this.#inOrder(() =>
+    const statement = check.statement(sql, params, this.#context.dates);
+    const rows = await this.#run(statement[0], () =>
       call(this.#signal, (cancel) => this.#native.query(statement, cancel)),
     );
     return toRows<R>(rows);
+  }
+
+  /**
+   * Runs a query and returns its first row, or null if there is none.
+   *
+   * @throws {@link QuorumliteError} As for `query`.
+   */
+  async queryOne<R = Row, P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
+  ): Promise<R | null> {
+    return (await this.query<R, P>(sql, params))[0] ?? null;
+  }
+
+  /**
+   * Runs a query and returns the first column of its first row, or null if there is no row.
+   *
+   * @throws {@link QuorumliteError} As for `query`.
+   */
+  async queryValue<V extends Value = Value, P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
+  ): Promise<V | null> {
+    return firstValue<V>(await this.query<Row, P>(sql, params));
   }
 
   /**
@@ -83,8 +115,8 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<RowStream<R>> {
-    const statement = check.statement(sql, params, this.#dates);
-    const opened = await this.#inOrder(() =>
+    const statement = check.statement(sql, params, this.#context.dates);
+    const opened = await this.#run(statement[0], () =>
       call(
         this.#signal,
         (cancel) => this.#native.queryStream(statement, cancel),
@@ -107,8 +139,8 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<TransactionResult<R>> {
-    const statement = check.statement(sql, params, this.#dates);
-    const result = await this.#inOrder(() =>
+    const statement = check.statement(sql, params, this.#context.dates);
+    const result = await this.#run(statement[0], () =>
       call(this.#signal, (cancel) => this.#native.execute(statement, cancel)),
     );
     return toTransactionResult<R>(result);
@@ -120,11 +152,29 @@ export class Transaction {
    * @throws {@link QuorumliteError} As for `execute`.
    */
   async executeBatch(statements: Iterable<Statement> & object): Promise<TransactionResult[]> {
-    const batch = check.statements(statements, this.#dates);
-    const results = await this.#inOrder(() =>
+    const batch = check.statements(statements, this.#context.dates);
+    const results = await this.#run(batch, () =>
       call(this.#signal, (cancel) => this.#native.executeBatch(batch, cancel)),
     );
     return Promise.all(results.map((result) => toTransactionResult<Row>(result)));
+  }
+
+  /**
+   * Runs `sql` once with each of `rows` as its parameters, atomically. It takes the write lock. The
+   * result has the total of the changed rows, and no rows.
+   *
+   * @throws {@link QuorumliteError} As for `execute`.
+   */
+  async executeMany<P extends object = object>(
+    sql: string,
+    rows: Iterable<Bindable<P>> & object,
+  ): Promise<TransactionResult> {
+    const text = check.text(sql, "sql");
+    const all = check.parameterRows(rows, this.#context.dates);
+    const result = await this.#run(text, () =>
+      call(this.#signal, (cancel) => this.#native.executeMany(text, all, cancel)),
+    );
+    return toTransactionResult<Row>(result);
   }
 
   /**
@@ -157,6 +207,11 @@ export class Transaction {
     return result;
   }
 
+  /** The name of its database. */
+  get database(): string {
+    return this.#context.database;
+  }
+
   /** The log index of the commit; null before it. Keep the transaction to read it afterwards. */
   get index(): number | null {
     return this.#native.index;
@@ -167,12 +222,12 @@ export class Transaction {
 export async function runCallback(
   native: NativeTransaction,
   work: (tx: Transaction) => unknown,
-  dates: Dates | undefined,
+  context: Context,
   signal: AbortSignal | undefined,
 ): Promise<void> {
   const next = inOrder();
   try {
-    await work(make(native, next, dates, signal));
+    await within(native, () => work(make(native, next, context, signal)));
   } finally {
     await next(() => Promise.resolve());
   }
@@ -182,15 +237,17 @@ export async function runCallback(
 export async function runTransaction<T>(
   attempts: NativeAttempts,
   work: (tx: Transaction) => T | PromiseLike<T>,
-  dates: Dates | undefined,
+  context: Context,
   signal: AbortSignal | undefined,
 ): Promise<T> {
   for (;;) {
     const native = unwrap(attempts.begin());
     const next = inOrder();
     try {
-      const result = await work(make(native, next, dates, signal));
-      await next(() => call(signal, (cancel) => native.commit(cancel)));
+      const result = await within(native, () => work(make(native, next, context, signal)));
+      await traced(context, "COMMIT", () =>
+        next(() => call(signal, (cancel) => native.commit(cancel))),
+      );
       return result;
     } catch (e) {
       // A no-op after a commit.

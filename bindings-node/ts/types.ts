@@ -26,12 +26,13 @@ export type Bytes = typeof globalThis extends {
 /**
  * A value that can be bound. A boolean is 0 or 1. A safe integer (`Number.isSafeInteger`, but not
  * -0) binds as INTEGER, every other number as REAL; `NaN` becomes NULL. JavaScript does not tell
- * 1.0 from 1: use `real(1)` to bind a REAL. A `bigint` must fit in 64 bits. A `Date` needs the
- * option `dates`.
+ * 1.0 from 1: use `real(1)` to bind a REAL. A `bigint` must fit in 64 bits. docs/types.md has
+ * the stored form of a `Date` and a `Float32Array`.
  */
-export type Param = null | boolean | number | bigint | string | Uint8Array | Real | Date;
+export type Param =
+  null | boolean | number | bigint | string | Uint8Array | Float32Array | Real | Date;
 
-/** How a `Date` is stored: as the text of `toISOString()`, or as an INTEGER of milliseconds or seconds since 1970. */
+/** Another way to store a `Date`: as the text of `toISOString()`, or as an INTEGER of milliseconds or seconds since 1970. */
 export type Dates = "iso" | "ms" | "seconds";
 
 /** A number that binds as REAL even if it is an integer; created by `real()`. */
@@ -142,6 +143,18 @@ export type BackupTarget =
     }
   | { getWriter(): { write(chunk: Uint8Array): Promise<void>; releaseLock(): void } };
 
+/** A finished statement, for `node.onStatement`. It has no parameters, because those may be secret. */
+export interface StatementEvent {
+  /** The text. That of a batch has each of its statements, separated by `"; "`. */
+  sql: string;
+  /** The name of the database. */
+  database: string;
+  /** How long the call took, including its waits for the write lock and for other nodes. */
+  durationMs: number;
+  /** Why it failed, if it did. That includes an `AbortError`. */
+  error: Error | null;
+}
+
 /** How much is logged. */
 export type LogLevel = "error" | "warning" | "info" | "debug" | "off";
 
@@ -163,7 +176,7 @@ export interface LogRecord {
 export interface OpenOptions extends NodeOptions {
   /** Returns every INTEGER as a `bigint`, even if a `number` could hold it. */
   bigint?: boolean | undefined;
-  /** Accepts `Date` parameters and stores them in this format. They are not converted back. */
+  /** Stores a `Date` in this format instead of SQLite's `2027-01-04 12:30:00.250`, for existing data. */
   dates?: Dates | undefined;
   /** Aborts opening and releases the directory. */
   signal?: AbortSignal | undefined;

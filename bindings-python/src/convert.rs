@@ -1,5 +1,5 @@
-//! Converts Python values, parameters, statements and options. Nothing is coerced: a value outside
-//! SQLite's five types raises a `TypeError` that names the argument.
+//! Converts Python values, parameters, statements and options. A value without a stored form
+//! raises a `TypeError` that names the argument.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -102,11 +102,10 @@ fn value(v: Any<'_, '_>, location: Location<'_>) -> PyResult<Value> {
     if v.cast::<PyMemoryView>().is_ok() {
         return Ok(Value::Blob(memory(v)?));
     }
-    Err(PyTypeError::new_err(format!(
-        "{location}: a value of type {} cannot be stored; convert it to None, int, float, str or \
-         bytes first (for example value.isoformat() for a date, str(value) for a Decimal or UUID)",
-        type_name(v)
-    )))
+    // The types that need Python's own modules are converted there.
+    static STORED_FORM: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let stored_form = STORED_FORM.import(v.py(), "quorumlite._values", "stored_form")?;
+    value(&stored_form.call1((v, location.to_string()))?, location)
 }
 
 /// Parameters: a sequence binds by position, a mapping by name, `None` is none.
@@ -157,6 +156,19 @@ fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Params> {
         "{location}params must be a sequence or a mapping, not {}; {advice}",
         type_name(p)
     )))
+}
+
+/// The parameters of each run of `execute_many`.
+pub(crate) fn parameter_rows(rows: Any<'_, '_>) -> PyResult<Vec<Params>> {
+    let wrong_type = || {
+        let shape = "execute_many takes a list with the parameters of each run";
+        PyTypeError::new_err(format!("{shape}; it was given {}", type_name(rows)))
+    };
+    if rows.is_instance_of::<PyString>() || rows.is_instance_of::<PyDict>() {
+        return Err(wrong_type());
+    }
+    let rows = rows.try_iter().map_err(|_| wrong_type())?;
+    rows.enumerate().map(|(i, row)| params(&row?, Some(i))).collect()
 }
 
 /// The values of a row.

@@ -1,9 +1,12 @@
-//! Offline operations on a data directory: `check` and `recover_lost_quorum`.
+//! Operations on data directories that no node has open.
+
+use std::path::PathBuf;
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
 use crate::convert;
+use crate::errors::to_py;
 use crate::generated::{CheckReport, Recovery};
 use crate::process::{CallGuard, Process, detached};
 
@@ -25,4 +28,10 @@ pub(crate) fn recover_lost_quorum(py: Python<'_>, dir: &Bound<'_, PyAny>) -> PyR
     let dir = convert::path("dir", dir)?;
     let recovery = detached(py, &call, || quorumlite::recover_lost_quorum(dir))?;
     Ok(Recovery::from(recovery).into_pyobject(py)?.unbind())
+}
+
+/// The URL of each node of a new test cluster in `folder`.
+#[pyfunction]
+pub(crate) fn cluster_urls(py: Python<'_>, folder: PathBuf, size: u32) -> PyResult<Vec<String>> {
+    quorumlite::testing::cluster_urls(&folder, size).map_err(|e| to_py(py, e))
 }

@@ -107,6 +107,8 @@ fn make(
         exception.setattr("kind", kind)?;
         exception.setattr("code", code)?;
         exception.setattr("retryable", core.is_some_and(|e| e.retryable()))?;
+        exception
+            .setattr("maybe_applied", core.map_or(kind == "Internal", |e| e.maybe_applied()))?;
         exception.setattr("leader", core.and_then(|e| e.leader()))?;
         exception.setattr("sqlite_code", core.and_then(|e| e.sqlite_code()))?;
         Ok(exception)

@@ -260,7 +260,7 @@ pub(crate) fn transaction_options(
                 out.consistency =
                     (!v.is_none()).then(|| options::parsed("consistency", &v)).transpose()?
             }
-            "mode" => out.mode = options::parsed("mode", &v)?,
+            "mode" => out.mode = (!v.is_none()).then(|| options::parsed("mode", &v)).transpose()?,
             "timeout" => {
                 if let Some(v) = convert::seconds("timeout", &v)? {
                     out.timeout = Some(v);

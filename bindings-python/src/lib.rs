@@ -48,13 +48,13 @@ mod _quorumlite {
     #[pymodule_export]
     use crate::{
         backup::{NativeBackup, NativeUpload},
-        databases::{NativeDatabasesMigrator, create_database, databases_migrator, open_database},
-        directory::{check, recover_lost_quorum},
+        databases::open_database,
+        directory::{check, cluster_urls, recover_lost_quorum},
         driver::{close_lingering, driver_file, parse_url, register_vfs},
         feed::{NativeFeed, create_feed, open_feed},
         locks::{NativeLock, next_lock_holder, take_lock},
         logging::start_logging,
-        migrations::{NativeMigrator, migrator},
+        migrations::{NativeMigrator, database_creator, databases_migrator, migrator},
         node::{NativeNode, open},
         operation::Operation,
         outbox::{outbox_add, outbox_dismiss, outbox_flush, outbox_list},

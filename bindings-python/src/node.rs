@@ -5,7 +5,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use quorumlite::driver::SharedNode;
 use quorumlite::host::absolute;
-use quorumlite::{Cancel, LoadOptions, Node, ReadOptions, VoterPolicy};
+use quorumlite::{Cancel, Database, LoadOptions, Node, ReadOptions, VoterPolicy};
 
 use crate::backup::{NativeBackup, NativeUpload, summary};
 use crate::convert::{self, Any};
@@ -21,7 +21,7 @@ use crate::rows::{self, Rows};
 use crate::session::NativeSession;
 use crate::signals;
 use crate::stream::{NativeEvents, NativeStream};
-use crate::transaction::NativeAttempts;
+use crate::transaction::{NativeAttempts, NativeTransaction};
 
 /// The options of a call, by the names of the core's fields.
 type Options<'a, 'py> = &'a Bound<'py, PyDict>;
@@ -61,7 +61,7 @@ fn script_summary(s: quorumlite::ScriptSummary) -> Success {
     Success::new(generated::ScriptSummary::from(s))
 }
 
-/// The native side of a node.
+/// The native side of a node, or of one of its databases.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct NativeNode {
     handle: Handle,
@@ -75,10 +75,12 @@ impl NativeNode {
     }
 
     /// Returns a function that wraps a handle on another database of this node.
-    pub(crate) fn wrapper(&self) -> impl FnOnce(Node) -> Success + Send + use<> {
+    pub(crate) fn wrapper(&self) -> impl FnOnce(Database) -> Success + Send + use<> {
         let process = self.handle.process;
         let key = self.handle.key;
-        move |node| Success::new(NativeNode { handle: Handle::borrowed(process, key, node) })
+        move |database| {
+            Success::new(NativeNode { handle: Handle::borrowed(process, key, database.node()) })
+        }
     }
 }
 
@@ -114,6 +116,40 @@ impl NativeNode {
     #[getter]
     fn is_owner(&self, py: Python<'_>) -> PyResult<bool> {
         self.begin(py).map(|(_call, node)| node.is_owner())
+    }
+
+    /// The name of the database.
+    #[getter]
+    fn name(&self, py: Python<'_>) -> PyResult<String> {
+        self.begin(py).map(|(_call, node)| node.name().to_owned())
+    }
+
+    /// Fails if a write would wait for `enclosing`, a transaction of the caller.
+    fn check_write_within(&self, py: Python<'_>, enclosing: &NativeTransaction) -> PyResult<()> {
+        let (_call, node) = self.begin(py)?;
+        // A transaction from before a fork belongs to the parent.
+        let Ok(enclosing) = enclosing.0.get() else { return Ok(()) };
+        node.check_write_within(enclosing).map_err(|e| to_py(py, e))
+    }
+
+    /// Returns `Result`.
+    fn execute_many(
+        &self,
+        py: Python<'_>,
+        sql: Any<'_, '_>,
+        rows: Any<'_, '_>,
+        options: Options<'_, '_>,
+    ) -> PyResult<Operation> {
+        let (call, node) = self.begin(py)?;
+        let sql = convert::required_text("sql", sql)?;
+        let rows = convert::parameter_rows(rows)?;
+        let options = write_options(options)?;
+        Operation::start_detached(py, &call, async move {
+            node.execute_many_with(sql, rows, options)
+                .await
+                .map(rows::Result::new)
+                .map(Success::new)
+        })
     }
 
     /// Returns `Result`.

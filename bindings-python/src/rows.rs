@@ -97,6 +97,17 @@ fn comparing(py: Python<'_>) -> PyResult<CallGuard> {
     CallGuard::begin(Process::current()).map_err(|f| f.into_py(py))
 }
 
+/// Calls a function of `quorumlite._row_types`.
+fn convert_with<'py>(
+    function: &str,
+    rows: &Bound<'py, PyAny>,
+    row_type: &Bound<'py, PyAny>,
+) -> PyResult<Bound<'py, PyAny>> {
+    let py = rows.py();
+    let _call = CallGuard::begin(Process::current()).map_err(|f| f.into_py(py))?;
+    py.import("quorumlite._row_types")?.call_method1(function, (rows, row_type))
+}
+
 /// The rows that a query gave: a sequence of Row.
 #[pyclass(frozen, module = "quorumlite")]
 pub(crate) struct Rows {
@@ -190,6 +201,15 @@ impl Rows {
         let mut rows = self.all(py)?;
         rows.reverse();
         converting(py, || Ok(PyList::new(py, rows)?.try_iter()?.into_any().unbind()))
+    }
+
+    /// The rows as instances of `row_type`.
+    #[pyo3(signature = (row_type, /))]
+    fn as_type<'py>(
+        slf: &Bound<'py, Self>,
+        row_type: &Bound<'py, PyAny>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        convert_with("rows_as", slf.as_any(), row_type)
     }
 
     /// The position of the first row that equals `value`.
@@ -358,6 +378,15 @@ impl Row {
     /// The names of the columns, in order. With it, `dict(row)` works.
     fn keys(&self, py: Python<'_>) -> PyResult<Py<PyTuple>> {
         self.columns.tuple(py)
+    }
+
+    /// The row as an instance of `row_type`.
+    #[pyo3(signature = (row_type, /))]
+    fn as_type<'py>(
+        slf: &Bound<'py, Self>,
+        row_type: &Bound<'py, PyAny>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        convert_with("row_as", slf.as_any(), row_type)
     }
 
     /// Returns a column as an attribute, unless a method has its name. pydantic and FastAPI read

@@ -14,7 +14,7 @@ use crate::stream::NativeStream;
 
 /// The native side of a transaction. When dropped, it is rolled back.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeTransaction(ProcessLocal<Transaction>);
+pub(crate) struct NativeTransaction(pub(crate) ProcessLocal<Transaction>);
 
 impl NativeTransaction {
     /// A transaction of this process.
@@ -77,6 +77,25 @@ impl NativeTransaction {
         let (_call, tx) = self.0.begin(py)?;
         let statements = convert::statements(statements)?;
         self.0.run(py, async move { tx.execute_batch(statements).await.map(statement_results) })
+    }
+
+    /// Returns `TransactionResult`.
+    fn execute_many(
+        &self,
+        py: Python<'_>,
+        sql: Any<'_, '_>,
+        rows: Any<'_, '_>,
+    ) -> PyResult<Operation> {
+        let (_call, tx) = self.0.begin(py)?;
+        let sql = convert::required_text("sql", sql)?;
+        let rows = convert::parameter_rows(rows)?;
+        self.0.run(py, async move { tx.execute_many(sql, rows).await.map(statement_result) })
+    }
+
+    /// The name of its database.
+    #[getter]
+    fn database(&self, py: Python<'_>) -> PyResult<String> {
+        self.0.begin(py).map(|(_call, tx)| tx.database().to_owned())
     }
 
     /// Returns `int`: the number for `end_savepoint`.

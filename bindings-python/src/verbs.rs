@@ -8,23 +8,6 @@ use crate::{node::NativeNode, operation::Operation, options, outcome::Success};
 
 /// Returns `Any`.
 #[pyfunction]
-fn databases(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
-    let (call, node) = node.begin(py)?;
-    Operation::start_inline(py, &call, async move { node.databases().await.map(Success::new) })
-}
-
-/// Returns `Any`.
-#[pyfunction]
-fn drop_database(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
-    let (call, node) = node.begin(py)?;
-    let name = convert::required_text("name", name)?;
-    Operation::start_detached(py, &call, async move {
-        node.drop_database(&name).await.map(|()| Success::Done)
-    })
-}
-
-/// Returns `Any`.
-#[pyfunction]
 fn drop_feed(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     let name = convert::required_text("name", name)?;
@@ -52,6 +35,33 @@ fn feeds(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
             .await
             .map(|all| Vec::from_iter(all.into_iter().map(FeedInfo::from)))
             .map(Success::new)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn flush(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let timeout = convert::seconds("timeout", timeout)?;
+    Operation::start_detached(py, &call, async move {
+        node.flush(timeout).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn databases(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    Operation::start_inline(py, &call, async move { node.databases().await.map(Success::new) })
+}
+
+/// Returns `Any`.
+#[pyfunction]
+fn drop_database(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    Operation::start_detached(py, &call, async move {
+        node.drop_database(&name).await.map(|()| Success::Done)
     })
 }
 
@@ -250,22 +260,13 @@ fn tokens(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     })
 }
 
-/// Returns `Any`.
-#[pyfunction]
-fn flush(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
-    let (call, node) = node.begin(py)?;
-    let timeout = convert::seconds("timeout", timeout)?;
-    Operation::start_detached(py, &call, async move {
-        node.flush(timeout).await.map(|()| Success::Done)
-    })
-}
-
 pub(crate) fn add_verbs(module: &Bound<'_, PyModule>) -> PyResult<()> {
-    module.add_function(wrap_pyfunction!(databases, module)?)?;
-    module.add_function(wrap_pyfunction!(drop_database, module)?)?;
     module.add_function(wrap_pyfunction!(drop_feed, module)?)?;
     module.add_function(wrap_pyfunction!(resume_feed, module)?)?;
     module.add_function(wrap_pyfunction!(feeds, module)?)?;
+    module.add_function(wrap_pyfunction!(flush, module)?)?;
+    module.add_function(wrap_pyfunction!(databases, module)?)?;
+    module.add_function(wrap_pyfunction!(drop_database, module)?)?;
     module.add_function(wrap_pyfunction!(suspend, module)?)?;
     module.add_function(wrap_pyfunction!(resume, module)?)?;
     module.add_function(wrap_pyfunction!(lock_holder, module)?)?;
@@ -281,6 +282,5 @@ pub(crate) fn add_verbs(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(issue_token, module)?)?;
     module.add_function(wrap_pyfunction!(revoke_token, module)?)?;
     module.add_function(wrap_pyfunction!(tokens, module)?)?;
-    module.add_function(wrap_pyfunction!(flush, module)?)?;
     Ok(())
 }

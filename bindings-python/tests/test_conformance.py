@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 import quorumlite
-from conftest import find_free_port
+from quorumlite.testing import Cluster
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests" / "conformance"))
 
@@ -42,24 +42,9 @@ def case_parameters() -> list[object]:
 
 
 @pytest.fixture(scope="session")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, quorumlite.Node]]:
-    """Three nodes in this process, `n1` being the first of the cluster."""
-    directory = tmp_path_factory.mktemp("conformance")
-    addresses = [f"127.0.0.1:{find_free_port()}" for _ in NODE_IDS]
-    with ExitStack() as opened:
-        nodes = {}
-        for node_id, address in zip(NODE_IDS, addresses, strict=True):
-            nodes[node_id] = opened.enter_context(
-                quorumlite.open(
-                    str(directory / node_id),
-                    node_id=node_id,
-                    listen=address,
-                    join=addresses[:1] if nodes else [],
-                    secret="conformance",
-                    timeout=TIMEOUT,
-                )
-            )
-        yield nodes
+def cluster() -> Iterator[dict[str, quorumlite.Node]]:
+    with Cluster.start(timeout=TIMEOUT) as started:
+        yield dict(zip(NODE_IDS, started.nodes, strict=True))
 
 
 class Handles(ExitStack):
@@ -74,6 +59,35 @@ class Handles(ExitStack):
         self.feed_name = f"{prefix}feed"
         self.position = 0
         self.device, self.token = f"{prefix}device", ""
+        self.prefix, self.database = prefix, f"{prefix}db/tenant"
+        self.events: list[quorumlite.StatementEvent] = []
+
+    def run_database(self, step: case_format.Step) -> str | None:
+        """Runs a step that manages the case's database. Returns the mismatch, or None."""
+        migrations = [migration(*each) for each in enumerate(step.options["migrations"], 1)]
+        rows: list[tuple[object, ...]] = []
+        match step.calls[0].sql:
+            case "create":
+                rows = [(self.node.create_database(self.database, migrations).name,)]
+            case "migrate":
+                seen: list[quorumlite.MigrationProgress] = []
+                pattern = f"{self.prefix}db/*"
+                count = self.node.migrate_databases(pattern, migrations, progress=seen.append)
+                rows = [(count, *(now.database for now in seen))]
+            case "list":
+                rows = [(name,) for name in self.node.databases() if name.startswith(self.prefix)]
+            case "drop":
+                self.node.drop_database(self.database)
+        return case_format.difference(step.outcomes[0], [], rows, 0, 0)
+
+    def run_hook(self, step: case_format.Step) -> str | None:
+        """Runs a step of the statement hook. Returns the mismatch, or None."""
+        self.node.on_statement(self.events.append if step.calls[0].sql == "record" else None)
+        assert all(event.duration > 0 for event in self.events)
+        rows = [
+            (event.sql, event.database, event.error and event.error.code) for event in self.events
+        ]
+        return case_format.difference(step.outcomes[0], [], rows, 0, 0)
 
     def run_watch(self, step: case_format.Step) -> str | None:
         """Runs a step of the live query. Returns the mismatch, or None."""
@@ -139,6 +153,11 @@ class Handles(ExitStack):
         return case_format.difference(step.outcomes[0], [], rows, 0, 0)
 
 
+def migration(version: int, raw: dict[str, str]) -> quorumlite.Migration:
+    work = raw.get("sql") or (lambda tx: tx.execute(raw["function"], [tx.database]))
+    return quorumlite.Migration(version, "step", work)
+
+
 def change_row(change: quorumlite.Change) -> tuple[object, ...]:
     """A change as the cases write it."""
     values = [row[name] for row in (change.before, change.after) if row for name in sorted(row)]
@@ -175,9 +194,21 @@ def run_call(
     """Runs the call of a step. Returns the mismatch, or None."""
     call = step.calls[0]
     try:
+        database = node.database(handles.database) if step.on_database else node
         if step.verb == "query":
-            rows = node.query(call.sql, call.params, consistency=consistency)
+            rows = database.query(call.sql, call.params, consistency=consistency)
             differences = [check_rows(step.outcomes[0], rows)]
+        elif step.verb == "query_one":
+            row = database.query_one(call.sql, call.params)
+            lines = [] if row is None else [tuple(row[name] for name in sorted(row.keys()))]
+            differences = [case_format.difference(step.outcomes[0], [], lines, 0, 0)]
+        elif step.verb == "query_value":
+            lines = [(database.query_value(call.sql, call.params),)]
+            differences = [case_format.difference(step.outcomes[0], [], lines, 0, 0)]
+        elif step.verb == "database":
+            differences = [handles.run_database(step)]
+        elif step.verb == "statements":
+            differences = [handles.run_hook(step)]
         elif step.verb == "session":
             rows = handles.session.execute(call.sql, call.params).rows
             differences = [check_rows(step.outcomes[0], rows)]
@@ -194,22 +225,24 @@ def run_call(
             assert node.status().suspended == (call.sql == "suspend")
             differences = []
         elif step.verb == "outbox":
-            through_outbox(node.outbox, step)
+            through_outbox(database.outbox, step)
             differences = []
         elif step.verb == "script":
-            affected = node.execute_script(call.sql).rows_affected
+            affected = database.execute_script(call.sql).rows_affected
             expected = step.outcomes[0].rows_affected
             if expected not in (None, affected):
                 return f"rows_affected {affected} instead of {expected}"
             differences = []
         elif step.verb == "transaction":
-            rows = node.run_in_transaction(lambda tx: run_block(tx, step.block))
+            rows = database.run_in_transaction(lambda tx: run_transaction(node, tx, step))
             differences = [check_rows(step.outcomes[0], rows)]
         else:
             if step.verb == "execute":
-                results = [node.execute(call.sql, call.params)]
+                results = [database.execute(call.sql, call.params)]
+            elif step.verb == "execute_many":
+                results = [database.execute_many(call.sql, step.options["each"])]
             else:
-                results = node.execute_batch([(call.sql, call.params) for call in step.calls])
+                results = database.execute_batch([(call.sql, call.params) for call in step.calls])
             if len(results) != len(step.outcomes):
                 return f"{len(results)} results for {len(step.outcomes)} statements"
             differences = [
@@ -217,7 +250,7 @@ def run_call(
                 for expected, result in zip(step.outcomes, results, strict=True)
             ]
     except quorumlite.Error as error:
-        if step.error == (error.kind, error.code):
+        if step.error == (error.kind, error.code, error.maybe_applied):
             return None
         return f"failed with {error.kind} {error.code}: {error}, expected {step.error}"
     if step.error is not None:
@@ -235,6 +268,16 @@ def through_outbox(outbox: quorumlite.Outbox, step: case_format.Step) -> None:
         assert [sql for sql, _ in write.statements] == [call.sql for call in step.calls]
         outbox.dismiss(write_id)
         raise write.error
+
+
+def run_transaction(
+    node: quorumlite.Node, tx: quorumlite.Transaction, step: case_format.Step
+) -> quorumlite.Rows:
+    """The callback of a transaction."""
+    rows = run_block(tx, step.block)
+    if outside := step.options["outside"]:
+        node.execute(outside)
+    return rows
 
 
 def run_block(tx: quorumlite.Transaction, block: case_format.Block) -> quorumlite.Rows:

@@ -256,3 +256,39 @@ def test_sqlalchemy_and_django_choose_a_database(
         assert 'the option "db"' in run_python(django % "database").stderr
         check(run_python(django % "db"))
         assert values(ann)[-1] == 2
+
+
+def test_a_failing_function_stops_only_its_own_tenant(node: quorumlite.Node) -> None:
+    def fill(tx: quorumlite.Transaction) -> None:
+        tx.execute("INSERT INTO note VALUES (?)", [tx.database])
+        if tx.database == "users/bob":
+            raise KeyError("no such plan")
+
+    schema = (1, "notes", "CREATE TABLE note(text)")
+    tenants = [node.create_database(f"users/{name}", [schema]) for name in ("ann", "bob", "eve")]
+    with pytest.raises(quorumlite.ConfigError, match=r"users/bob.*no such plan.*1 of 3") as raised:
+        node.migrate_databases("users/*", [schema, (2, "fill", fill)])
+    assert isinstance(raised.value.__cause__, KeyError)
+    notes = [tenant.query_value("SELECT text FROM note") for tenant in tenants]
+    assert notes == ["users/ann", None, "users/eve"]
+
+
+def test_sqlalchemy_takes_a_database(node: quorumlite.Node) -> None:
+    import asyncio
+
+    from quorumlite.sqlalchemy import create_async_engine, create_engine
+
+    ann = node.create_database("ann", [(1, "notes", "CREATE TABLE note(text)")])
+    engine = create_engine(ann)
+    with engine.begin() as connection:
+        connection.exec_driver_sql("INSERT INTO note VALUES (1)")
+    engine.dispose()
+
+    async def insert() -> None:
+        engine = create_async_engine(ann)
+        async with engine.begin() as connection:
+            await connection.exec_driver_sql("INSERT INTO note VALUES (2)")
+        await engine.dispose()
+
+    asyncio.run(insert())
+    assert ann.query_value("SELECT sum(text) FROM note") == 3

@@ -65,12 +65,7 @@ impl NativeNode {
 }
 
 impl NativeConnection {
-    fn new(
-        node: Node,
-        mut options: SessionOptions,
-        share: Option<SharedNode>,
-    ) -> Result<Arc<Self>> {
-        options.consistency.get_or_insert_with(|| driver::default_consistency(&node));
+    fn new(node: Node, options: SessionOptions, share: Option<SharedNode>) -> Result<Arc<Self>> {
         Ok(Arc::new(NativeConnection {
             consistency: options.consistency,
             session: node.session(options)?,

@@ -1,4 +1,4 @@
-//! Operations on a closed data directory: `check` and `recover_lost_quorum`.
+//! Operations on data directories that no node has open.
 
 use crate::generated::{CheckReport, Recovery};
 use crate::operation::{Result, detachable};
@@ -31,4 +31,13 @@ pub async fn check_directory(dir: String) -> Result<CheckReport> {
 #[uniffi::export]
 pub async fn recover_lost_quorum(dir: String) -> Result<Recovery> {
     blocking(move || quorumlite::recover_lost_quorum(dir)).await.map(Into::into)
+}
+
+/// The URL of each node of a new test cluster in `folder`.
+///
+/// # Errors
+/// `Config` unless `size` is from 1 to 9.
+#[uniffi::export]
+pub fn cluster_urls(folder: String, size: u32) -> Result<Vec<String>> {
+    Ok(quorumlite::testing::cluster_urls(folder.as_ref(), size)?)
 }

@@ -11,8 +11,10 @@ pub struct ErrorInfo {
     pub code: String,
     /// What happened and how to fix it.
     pub message: String,
-    /// Whether the same call may succeed later without any change.
+    /// Whether the same call can safely be repeated, and may then succeed.
     pub retryable: bool,
+    /// Whether the failed write, or a part of it, was or may still be applied.
+    pub maybe_applied: bool,
     /// The leader's node ID, if known.
     pub leader: Option<String>,
     /// SQLite's extended result code, for SQLite errors.
@@ -50,6 +52,7 @@ macro_rules! native_error {
                     code: e.code().to_string(),
                     message: e.message().to_owned(),
                     retryable: e.retryable(),
+                    maybe_applied: e.maybe_applied(),
                     leader: e.leader().map(str::to_owned),
                     sqlite_code: e.sqlite_code(),
                 };
@@ -110,6 +113,7 @@ impl NativeError {
                 code: code.to_string(),
                 message,
                 retryable: false,
+                maybe_applied: true,
                 leader: None,
                 sqlite_code: None,
             },

@@ -915,7 +915,7 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
             out.consistency = Some(v.into());
         }
         if let Some(v) = from.mode {
-            out.mode = v.into();
+            out.mode = Some(v.into());
         }
         if let Some(v) = seconds("timeout", from.timeout)? {
             out.timeout = Some(v);

@@ -45,7 +45,7 @@ pub use commit::{Change, Commit};
 
 pub use connection::{DatabaseFile, NativeConnection, open_connection};
 pub use direct::{AsyncCall, DirectReply, DirectRequest, NativeCursor, SessionCounter};
-pub use directory::{check_directory, recover_lost_quorum};
+pub use directory::{check_directory, cluster_urls, recover_lost_quorum};
 pub use error::{ErrorInfo, NativeError};
 pub use events::NativeEvents;
 pub use feed::{NativeFeed, Webhook};

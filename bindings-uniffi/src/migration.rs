@@ -7,6 +7,7 @@ use quorumlite::{MigrateOptions, Migrations, Migrator};
 
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
+use crate::generated::MigrationProgress;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
 use crate::transaction::NativeTransaction;
@@ -44,6 +45,11 @@ pub enum MigrationStep {
         /// The transaction to pass to the callback.
         transaction: Arc<NativeTransaction>,
     },
+    /// Another one of several databases is finished.
+    Progress {
+        /// How far the call has come.
+        now: MigrationProgress,
+    },
     /// No migrations remain.
     Done {
         /// Applied by this call.
@@ -67,13 +73,38 @@ impl NativeNode {
         dry_run: bool,
         timeout: Option<f64>,
     ) -> Result<Arc<NativeMigrator>> {
-        let migrations = match folder {
-            Some(folder) => Migrations::Folder(absolute(folder.into())),
-            None => Migrations::List(list.into_iter().map(Into::into).collect()),
-        };
         let options = MigrateOptions { dry_run, timeout: seconds("timeout", timeout)? };
-        let migrator = Arc::new(self.node.migrator(migrations, options));
+        let migrator = Arc::new(self.node.migrator(migrations(folder, list), options));
         Ok(Arc::new(NativeMigrator { migrator, _node: self }))
+    }
+
+    /// Creates a migrator that creates the database `name`.
+    pub fn database_creator(
+        self: Arc<Self>,
+        name: String,
+        folder: Option<String>,
+        list: Vec<Migration>,
+    ) -> Arc<NativeMigrator> {
+        let migrator = Arc::new(self.node.database_creator(&name, migrations(folder, list)));
+        Arc::new(NativeMigrator { migrator, _node: self })
+    }
+
+    /// Creates a migrator for the databases that match `pattern`.
+    pub fn databases_migrator(
+        self: Arc<Self>,
+        pattern: String,
+        folder: Option<String>,
+        list: Vec<Migration>,
+    ) -> Arc<NativeMigrator> {
+        let migrator = Arc::new(self.node.databases_migrator(&pattern, migrations(folder, list)));
+        Arc::new(NativeMigrator { migrator, _node: self })
+    }
+}
+
+fn migrations(folder: Option<String>, list: Vec<Migration>) -> Migrations {
+    match folder {
+        Some(folder) => Migrations::Folder(absolute(folder.into())),
+        None => Migrations::List(list.into_iter().map(Into::into).collect()),
     }
 }
 
@@ -95,6 +126,7 @@ impl NativeMigrator {
             quorumlite::MigrationStep::Call { version, transaction: tx } => {
                 MigrationStep::Call { version, transaction: NativeTransaction::new(tx) }
             }
+            quorumlite::MigrationStep::Progress(now) => MigrationStep::Progress { now: now.into() },
             quorumlite::MigrationStep::Done(report) => {
                 let quorumlite::MigrationReport { applied, pending, present, newer } = report;
                 MigrationStep::Done { applied, pending, present, newer }
@@ -102,10 +134,10 @@ impl NativeMigrator {
         }))
     }
 
-    /// Whether to retry after the last callback had a conflict.
-    pub async fn prepare_retry(&self) -> Result<bool> {
+    /// Rolls back the last callback, which has failed. Returns whether to continue with `next`.
+    pub async fn report_failure(&self, message: String, is_conflict: bool) -> Result<bool> {
         let migrator = self.migrator.clone();
-        detachable(async move { Ok(migrator.prepare_retry().await) }).await
+        detachable(async move { Ok(migrator.report_failure(message, is_conflict).await) }).await
     }
 
     /// Rolls back uncommitted work and releases the lock. (UniFFI reserves the name `close`.)

@@ -15,9 +15,10 @@ use crate::operation::{Result, cancellable, detachable, inline};
 use crate::queue::NativeQueuedWrite;
 use crate::rows::Rows;
 use crate::runtime::{register, runtime, unregister};
-use crate::value::{ExecuteResult, Statement};
+use crate::value::{ExecuteResult, Params, Statement};
 
-/// The native handle of a node. When it is dropped without `shutdown`, it closes in the background.
+/// The native handle of a node, or of one of its databases. A node that is dropped without
+/// `shutdown` closes in the background.
 #[derive(uniffi::Object)]
 pub struct NativeNode {
     pub(crate) node: Node,
@@ -90,6 +91,20 @@ impl NativeNode {
         let statements = statements.into_iter().map(Into::into).collect();
         let work = async move { node.execute_batch_with(statements, options).await };
         Ok(detachable(work).await?.into_iter().map(Into::into).collect())
+    }
+
+    /// Runs one statement for each of `rows`, as one write.
+    pub async fn execute_many(
+        &self,
+        sql: String,
+        rows: Vec<Params>,
+        options: WriteOptions,
+    ) -> Result<ExecuteResult> {
+        let node = self.node.clone();
+        let options = options.try_into()?;
+        let rows = rows.into_iter().map(Into::into).collect();
+        let work = async move { node.execute_many_with(sql, rows, options).await };
+        detachable(work).await.map(Into::into)
     }
 
     /// Queues a write. If the queue stays full for `timeout`, nothing is written.

@@ -13,7 +13,7 @@ use crate::operation::{Result, cancellable, detachable};
 use crate::rows::Rows;
 use crate::stream::NativeStream;
 use crate::transaction_result::NativeTransactionResult;
-use crate::value::Statement;
+use crate::value::{Params, Statement};
 
 /// The native handle that retries a transaction.
 #[derive(uniffi::Object)]
@@ -107,6 +107,24 @@ impl NativeTransaction {
         Ok(results.map(|all| all.into_iter().map(NativeTransactionResult::new).collect()))
     }
 
+    /// Runs one statement for each of `rows`, atomically.
+    pub async fn execute_many(
+        &self,
+        sql: String,
+        rows: Vec<Params>,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Option<Arc<NativeTransactionResult>>> {
+        let tx = self.tx.clone();
+        let rows = rows.into_iter().map(Into::into).collect();
+        let work = async move { tx.execute_many(sql, rows).await };
+        Ok(cancellation.run(cancellable(work)).await?.map(NativeTransactionResult::new))
+    }
+
+    /// The name of its database.
+    pub fn database(&self) -> String {
+        self.tx.database().to_owned()
+    }
+
     /// Creates a savepoint for `end_savepoint`, and returns its number.
     pub async fn begin_savepoint(&self, cancellation: Arc<Cancellation>) -> Result<Option<u64>> {
         let tx = self.tx.clone();
@@ -148,6 +166,11 @@ impl NativeTransaction {
 
 #[uniffi::export]
 impl NativeNode {
+    /// Fails if a write would wait for `enclosing`, a transaction of the caller.
+    pub fn check_write_within(&self, enclosing: Arc<NativeTransaction>) -> Result<()> {
+        Ok(self.node.check_write_within(&enclosing.tx)?)
+    }
+
     /// Creates the retry state of a transaction.
     pub fn attempts(self: Arc<Self>, options: TransactionOptions) -> Result<Arc<NativeAttempts>> {
         let attempts = self.node.attempts(options.try_into()?);

@@ -9,16 +9,6 @@ use crate::operation::{Result, cancellable, detachable};
 
 #[uniffi::export]
 impl NativeNode {
-    pub async fn databases(&self) -> Result<Vec<String>> {
-        let node = self.node.clone();
-        cancellable(async move { node.databases().await }).await
-    }
-
-    pub async fn drop_database(&self, name: String) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move { node.drop_database(&name).await }).await
-    }
-
     pub async fn drop_feed(&self, name: String) -> Result<()> {
         let node = self.node.clone();
         detachable(async move { node.drop_feed(&name).await }).await
@@ -35,6 +25,21 @@ impl NativeNode {
             node.feeds().await.map(|all| Vec::from_iter(all.into_iter().map(FeedInfo::from)))
         })
         .await
+    }
+
+    pub async fn flush(&self, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.flush(seconds("timeout", timeout)?).await }).await
+    }
+
+    pub async fn databases(&self) -> Result<Vec<String>> {
+        let node = self.node.clone();
+        cancellable(async move { node.databases().await }).await
+    }
+
+    pub async fn drop_database(&self, name: String) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.drop_database(&name).await }).await
     }
 
     pub async fn suspend(&self) -> Result<()> {
@@ -140,10 +145,5 @@ impl NativeNode {
             node.tokens().await.map(|all| Vec::from_iter(all.into_iter().map(TokenInfo::from)))
         })
         .await
-    }
-
-    pub async fn flush(&self, timeout: Option<f64>) -> Result<()> {
-        let node = self.node.clone();
-        detachable(async move { node.flush(seconds("timeout", timeout)?).await }).await
     }
 }

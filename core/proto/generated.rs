@@ -11,11 +11,9 @@ pub struct Hello {
     /// The client was forked from an owner and cannot take over, so it keeps the node open.
     #[prost(bool, tag = "3")]
     pub keeps_open: bool,
-    /// The defaults of the handle.
+    /// The default timeout of the handle.
     #[prost(uint64, tag = "4")]
     pub timeout_us: u64,
-    #[prost(string, tag = "5")]
-    pub consistency: ::prost::alloc::string::String,
     /// The locks that the client may hold. The end of the connection releases them only if it has
     /// carried a request, because a client may give up on a handshake and try again.
     #[prost(message, repeated, tag = "6")]

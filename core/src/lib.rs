@@ -25,15 +25,16 @@
 //!
 //! | To | Use |
 //! |---|---|
-//! | write | [`Node::execute`], [`Node::execute_batch`], [`Node::enqueue`] |
-//! | read | [`Node::query`], [`Node::query_stream`] |
-//! | read and write atomically | [`Node::transaction`], [`Node::session`] |
-//! | react to changes | [`Node::watch`], [`Node::feed`] |
-//! | change the schema | [`Node::migrate`] |
+//! | write | [`Database::execute`], [`Database::execute_batch`], [`Database::enqueue`] |
+//! | read | [`Database::query`], [`Database::query_stream`] |
+//! | read and write atomically | [`Database::transaction`], [`Database::session`] |
+//! | react to changes | [`Database::watch`], [`Database::feed`] |
+//! | change the schema | [`Database::migrate`] |
 //! | give each user a database | [`Node::create_database`], [`Node::database`], [`Node::migrate_databases`] |
 //! | run a job on one node at a time | [`Node::lock`] |
-//! | back up and restore | [`Node::backup`], [`Node::load`], [`Config::backups`] |
-//! | monitor the cluster | [`Node::status`], [`Node::events`] |
+//! | back up and restore | [`Database::backup`], [`Database::load`], [`Config::backups`] |
+//! | monitor the cluster | [`Node::status`], [`Node::events`], [`Node::on_statement`] |
+//! | test a failover | [`testing::TestCluster`] |
 //!
 //! # Errors and cancellation
 //!
@@ -70,14 +71,14 @@ pub use api::backup::{
     Backup, BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions,
     Upload,
 };
+pub use api::database::{Database, Outbox, OutboxWrite, TemporaryFeed};
 pub use api::feed::Feed;
 pub use api::http::console::Console;
 pub use api::lock::{Lock, LockHolder, LockOptions};
 pub use api::migration::{
-    DatabasesMigrator, MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations,
-    Migrator,
+    MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
 };
-pub use api::node::{Node, Outbox, OutboxWrite, TemporaryFeed};
+pub use api::node::Node;
 pub use api::offline::{check, recover_lost_quorum};
 #[doc(hidden)]
 pub use api::pages;
@@ -86,7 +87,8 @@ pub use api::script::ScriptSummary;
 pub use api::session::{Session, SessionOptions};
 pub use api::transaction::{Attempts, Transaction};
 pub use api::watch::Watch;
-pub use api::{driver, http};
+pub use api::{driver, http, testing};
+pub use backend::statement_hook::StatementEvent;
 pub use connection::row_stream::RowStream;
 pub use connection::{TransactionMode, TransactionOptions, TransactionResult};
 pub use local::write_queue::QueuedWrite;

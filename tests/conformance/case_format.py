@@ -7,8 +7,10 @@ import re
 import struct
 import sys
 from dataclasses import dataclass, field
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 if sys.version_info >= (3, 11):
     import tomllib
@@ -26,7 +28,12 @@ VERBS = (
     "execute",
     "execute_batch",
     "outbox",
+    "execute_many",
     "query",
+    "query_one",
+    "query_value",
+    "database",
+    "statements",
     "session",
     "script",
     "transaction",
@@ -38,6 +45,7 @@ VERBS = (
 )
 FEED_ACTIONS = {"create", "drop", "list", "open", "next", "idle", "ack", "ack_statement"}
 TOKEN_ACTIONS = {"issue_read", "issue_write", "revoke", "list", "write"}
+DATABASE_ACTIONS = {"create", "migrate", "list", "drop"}
 RUNNERS = {"sqlite3", "python", "rust", "node", "kotlin", "swift"}
 
 
@@ -70,14 +78,16 @@ class Step:
     verb: str
     calls: list[Call]
     outcomes: list[Outcome]
-    error: tuple[str, str] | None
+    error: tuple[str, str, bool] | None
+    """The kind, the code, and whether it may have been applied."""
     in_transaction: bool | None = None
     block: Block = field(default_factory=list)
     """A transaction's actions: SQL strings, and nested lists for savepoints."""
     idle: bool = False
     """Whether the live query must yield nothing."""
     options: dict[str, Any] = field(default_factory=dict)
-    """The keyword arguments of `create_feed`."""
+    """The keyword arguments of `create_feed`, or the step's `migrations` or `outside`."""
+    on_database: bool = False
 
     def __str__(self) -> str:
         return f"{self.verb}: " + "; ".join(call.sql for call in self.calls)
@@ -133,7 +143,7 @@ def load(directory: Path = CASES_DIR) -> list[Case]:
     return cases
 
 
-def value(raw: Any, prefix: str) -> Value:
+def value(raw: Any, prefix: str) -> Any:
     """Decodes one value."""
     times = 1
     if isinstance(raw, dict):
@@ -153,6 +163,12 @@ def value(raw: Any, prefix: str) -> Value:
         return text * times
     if tag == "x" and re.fullmatch(r"([0-9a-f]{2})*", text):
         return bytes.fromhex(text) * times
+    if tag == "d":
+        return datetime(1970, 1, 1, tzinfo=timezone.utc) + timedelta(milliseconds=int(text))
+    if tag == "u":
+        return UUID(text)
+    if tag == "v":
+        return [float(number) for number in text.split(",")]
     raise FormatError(f"not a value: {raw!r}")
 
 
@@ -232,6 +248,8 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
     if len(verbs) != 1:
         raise FormatError(f"a step has one verb, not {verbs}")
     verb = verbs[0]
+    raw = dict(raw)
+    on_database = raw.pop("on_database", False)
     results = {"columns", "rows"}
     block: Block = []
     options: dict[str, Any] = {}
@@ -252,9 +270,22 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
         calls = [_call({"sql": raw[verb]}, prefix)]
         outcomes = [_outcome(raw, prefix)]
     elif verb == "transaction":
-        _only(raw, results | {verb, "error"}, "step")
+        _only(raw, results | {verb, "outside", "error"}, "step")
+        options = {"outside": raw.get("outside", "").replace("{p}", prefix)}
         block = _block(raw[verb], prefix)
         calls = [Call(str(block))]
+        outcomes = [_outcome(raw, prefix)]
+    elif verb == "execute_many":
+        _only(raw, {verb, "each", "rows_affected", "last_insert_rowid", "error"}, "step")
+        calls = [_call({"sql": raw[verb]}, prefix)]
+        options = {"each": [_call({"sql": "", "params": p}, prefix).params for p in raw["each"]]}
+        outcomes = [_outcome(raw, prefix)]
+    elif verb in ("database", "statements"):
+        if raw[verb] not in (DATABASE_ACTIONS if verb == "database" else {"record", "list"}):
+            raise FormatError(f"unknown action {raw[verb]!r}")
+        _only(raw, {verb, "migrations", "rows", "error"}, "step")
+        calls = [Call(raw[verb])]
+        options = {"migrations": raw.get("migrations", [])}
         outcomes = [_outcome(raw, prefix)]
     elif verb == "lifecycle":
         if raw[verb] not in ("suspend", "resume"):
@@ -290,11 +321,17 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
         outcomes = [_outcome(raw, prefix)]
     error = None
     if "error" in raw:
-        _only(raw["error"], {"kind", "code"}, "error")
-        error = (raw["error"]["kind"], raw["error"]["code"])
+        _only(raw["error"], {"kind", "code", "maybe_applied"}, "error")
+        error = (
+            raw["error"]["kind"],
+            raw["error"]["code"],
+            raw["error"].get("maybe_applied", False),
+        )
         if error[0] not in KINDS or not re.fullmatch(r"[A-Z][A-Z0-9_]*", error[1]):
             raise FormatError(f"not an error: {error}")
         if outcomes != [Outcome()] * len(outcomes):
             raise FormatError("a step expects an error or a result, not both")
     idle = raw.get("watch_next") is False
-    return Step(verb, calls, outcomes, error, raw.get("in_transaction"), block, idle, options)
+    return Step(
+        verb, calls, outcomes, error, raw.get("in_transaction"), block, idle, options, on_database
+    )

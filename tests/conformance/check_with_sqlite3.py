@@ -19,6 +19,7 @@ from case_format import Block, Call, Case, Step
 MISUSE = {"SQL_PARAMETERS", "SQL_INVALID"}
 NAMES_UNKNOWN_TO_PYTHON = {3091: "SQLITE_CONSTRAINT_DATATYPE"}
 SQLITE_NAMES = {"CONFLICT": "SQLITE_BUSY_SNAPSHOT"}
+LIBRARY_VERBS = {"database", "statements", "query_one", "query_value", "execute_many"}
 NUMBERED = re.compile(r"\?[0-9]")
 
 # From 3.14 on this is an error, and reason_to_skip knows it.
@@ -195,6 +196,8 @@ def reason_to_skip(case: Case, options: set[str]) -> str | None:
     """Why this SQLite cannot run the case."""
     if "sqlite3" in case.skip:
         return case.skip["sqlite3"]
+    if any(step.verb in LIBRARY_VERBS for step in case.steps("s_")):
+        return "it tests a call that SQLite does not have"
     if any(step.verb == "lifecycle" for step in case.steps("s_")):
         return "SQLite cannot be suspended"
     if any(step.verb == "feed" for step in case.steps("s_")):

@@ -64,7 +64,8 @@ def test_every_member_is_documented(language: str) -> None:
 @pytest.mark.parametrize("language", ALL)
 def test_main_verbs_have_an_example(language: str) -> None:
     docs = documentation(language)
-    assert [v for v in MAIN_VERBS.split() if not re.search("```|>>> ", docs["Node", v])] == []
+    main = {verb: docs.get(("Database", verb)) or docs["Node", verb] for verb in MAIN_VERBS.split()}
+    assert [verb for verb, text in main.items() if not re.search("```|>>> ", text)] == []
 
 
 def test_rust_futures_list_their_errors() -> None:

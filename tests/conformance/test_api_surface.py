@@ -15,7 +15,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 KOTLIN = "bindings-uniffi/kotlin/src/main/kotlin/io/quorumlite"
 PYTHON = "bindings-python/python/quorumlite"
-HANDLES = ["Node", "Session", "Transaction", "Lock", "Feed", "QueuedWrite", "Outbox"]
+HANDLES = ["Database", "Node", "Session", "Transaction", "Lock", "Feed", "QueuedWrite", "Outbox"]
 
 
 @dataclass(frozen=True)
@@ -28,7 +28,9 @@ class Language:
 
 
 PYTHON_MEMBER = r"^    (?:async )?def ([a-z]\w*)"
-KOTLIN_MEMBER = r"public (?:suspend )?(?:fun|val) (?:<T> )?`?(\w+)|override fun (\w+)"
+KOTLIN_MEMBER = (
+    r"public (?:suspend )?(?:inline )?(?:fun|val) (?:<[^>]+> )?`?(\w+)|override fun (\w+)"
+)
 CORE = Language("core/src/**/*.rs", r"impl TYPE ", r"(?<!hidden\)\])\n    pub (?:async )?fn (\w+)")
 LANGUAGES = {
     "python": Language(f"{PYTHON}/_sync/*.py", r"class TYPE\b", PYTHON_MEMBER),
@@ -38,11 +40,11 @@ LANGUAGES = {
         r"export (?:class|interface) TYPE\b",
         r"^  (?:async |get |readonly )*\*?([a-z]\w*)[(<:]",
     ),
-    "kotlin": Language(f"{KOTLIN}/*.kt", r"public (?:abstract )?class TYPE\b", KOTLIN_MEMBER),
-    "java": Language(f"{KOTLIN}/future/*.kt", r"public class AsyncTYPE\b", KOTLIN_MEMBER),
+    "kotlin": Language(f"{KOTLIN}/*.kt", r"public (?:abstract |open )?class TYPE\b", KOTLIN_MEMBER),
+    "java": Language(f"{KOTLIN}/future/*.kt", r"public (?:open )?class AsyncTYPE\b", KOTLIN_MEMBER),
     "swift": Language(
         "bindings-uniffi/swift/Sources/Quorumlite/*.swift",
-        r"(?:public (?:final class|struct)|extension) TYPE\b",
+        r"(?:public (?:final class|class|struct)|extension) TYPE\b",
         r"^ {2,4}(?:@\w+ )?public (?:func|var|let) (\w+)",
     ),
 }
@@ -67,26 +69,27 @@ OVERLOAD = re.compile("_(with|from|to)$")
 EXCEPTIONS = {
     "a function of the package": {"Node": "open"},
     "a step of a verb that takes a block or a stream": {
-        "Node": "attempts begin begin_backup begin_load load_warnings migrator databases_migrator",
+        "Database": "attempts begin begin_backup begin_load load_warnings migrator",
+        "Node": "database_creator databases_migrator",
         "Transaction": "commit rollback begin_savepoint end_savepoint release_savepoint "
         "rollback_to_savepoint",
     },
     "another way to await the same result": {
-        "Node": "try_query_blocking try_query_inline",
+        "Database": "try_query_blocking try_query_inline",
         "Session": "try_query_blocking try_query_inline",
         "Feed": "into_stream",
         "QueuedWrite": "outcome",
     },
     "for the adapters of database libraries": {
-        "Node": "serialize written_tables",
+        "Database": "serialize written_tables",
         "Session": "execute_many execute_streaming has_temporary query_stream",
-        "Transaction": "execute_many",
     },
     "the other languages have it in their own SQLite driver": {
         "Session": "create_aggregate create_collation create_function load_extension",
     },
     "for the HTTP server and the command line tool": {
-        "Node": "ack_feed execute_each read_feed restored stored_backups sync_database",
+        "Database": "ack_feed execute_each read_feed",
+        "Node": "restored stored_backups sync_database",
     },
 }
 
@@ -106,9 +109,7 @@ def verbs(language: Language, handle: str) -> dict[str, re.Match[str]]:
     for member in re.finditer(language.member, body, re.MULTILINE):
         name = re.sub("(?<=[a-z])(?=[A-Z])", "_", "".join(member.groups(""))).lower()
         found.setdefault(name, member)
-    bases = re.match(
-        r"class \w+\(([^)]*)|export class .* extends (\w+)|(?s:[^{]*) : (\w+)\(\)", body
-    )
+    bases = re.match(r"class \w+\(([^)]*)|export class .* extends (\w+)|(?s:[^{]*) : (\w+)\(", body)
     for base in re.findall(r"(?:Async)?(\w+)", "".join(bases.groups(""))) if bases else []:
         found = verbs(language, base) | found
     return found

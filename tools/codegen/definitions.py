@@ -53,8 +53,8 @@ OUTPUT_FILES = {
     "LockHolder": "src/api/lock/watch.rs",
 }
 
-# Any other asynchronous method of `Node` is generated for every language, if its types allow that.
-VERB_FILES = "core/src/api/node/*.rs"
+# Any other asynchronous method of these is generated for every language, if its types allow that.
+VERB_FILES = {"Database": "core/src/api/database/*.rs", "Node": "core/src/api/node/*.rs"}
 OWN_VERBS = {"close", "load_warnings", "sync_database"}
 ARGUMENTS = {"&str", "bool", "Option<Duration>", "Option<Vec<String>>", "Rights"}
 
@@ -217,7 +217,8 @@ def read_input(name: str, file: str) -> Type:
     struct.fields[0].required = True
     [new] = [method for method in core_module(file).methods(name) if method.name == "new"]
     for field in struct.fields:
-        if field.kind not in ("bool", "enum"):
+        # The default of `consistency` depends on the kind of node.
+        if field.kind not in ("bool", "enum") or new.initializers.get(field.name) == "None":
             continue
         # The options with this prefix are fields of HttpOptions.
         code = new.initializers.get(field.name.removeprefix("http_"), "")
@@ -250,15 +251,15 @@ def read_verb(method: rust_syntax.Function) -> Verb:
     return Verb(method.name, doc, errors.removeprefix("`Closed`."), parameters, result)
 
 
-def read_verbs() -> list[Verb]:
-    module = rust_syntax.read(*sorted(ROOT.glob(VERB_FILES)))
-    return [read_verb(method) for method in module.methods("Node") if is_verb(method)]
+def read_verbs(handle: str) -> list[Verb]:
+    module = rust_syntax.read(*sorted(ROOT.glob(VERB_FILES[handle])))
+    return [read_verb(method) for method in module.methods(handle) if is_verb(method)]
 
 
 def call_fields(options: str, method: str, parameters: Collection[str] = ()) -> list[Field]:
     """The options of a method. Some apply only to streams, and some only to files."""
     unused = set()
-    if method == "query":
+    if method in ("query", "queryOne", "queryValue"):
         unused.add("idle_timeout")
     if "path" not in parameters:
         unused.add("overwrite")
@@ -270,6 +271,7 @@ LABELS = {name: read_enum(name, file) for name, file in LABEL_FILES.items()}
 INPUTS = {name: read_input(name, file) for name, file in INPUT_FILES.items()}
 OUTPUTS = {name: read_struct(name, file) for name, file in OUTPUT_FILES.items()}
 CALLS = {name: read_struct(name, file, omit) for name, (file, omit) in CALL_FILES.items()}
-VERBS = read_verbs()
+VERBS_BY_HANDLE = {handle: read_verbs(handle) for handle in VERB_FILES}
+VERBS = [verb for verbs in VERBS_BY_HANDLE.values() for verb in verbs]
 CONFIG = INPUTS["Config"]
 OPTIONS = CONFIG.fields[1:]

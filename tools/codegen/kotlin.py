@@ -47,7 +47,7 @@ def result_type(field: Field) -> str:
 def default(option: Field) -> str | None:
     if option.required:
         return None
-    if option.kind == "enum":
+    if option.kind == "enum" and option.default:
         return f"{option.type}.{option.default.upper()}"
     return option.default or EMPTY.get(option.check, "null")
 

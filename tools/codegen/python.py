@@ -9,6 +9,7 @@ from definitions import (
     OPTIONS,
     OUTPUTS,
     VERBS,
+    VERBS_BY_HANDLE,
     Field,
     Type,
     Verb,
@@ -79,7 +80,7 @@ def document_options(cls: _F) -> _F:
     return cls'''
 
 VERBS_HEAD = '''\
-"""The methods of ``AsyncNode`` that only call the method of the same name in the core."""
+"""The methods that only call the method of the same name in the core."""
 
 from __future__ import annotations
 
@@ -90,11 +91,11 @@ from typing import cast
 from .. import _generated, _quorumlite
 from .._generated import {names}
 from .._handle import Handle
-from .._tasks import run
+from .._tasks import run'''
+VERBS_CLASS = '''
 
-
-class AsyncVerbs(Handle[_quorumlite.NativeNode]):
-    """A base class of ``AsyncNode``."""
+class Async{handle}Verbs(Handle[_quorumlite.NativeNode]):
+    """A base class of ``Async{handle}``."""
 
     __slots__ = ()'''
 # By the core's type: a verb's parameter.
@@ -144,7 +145,7 @@ def parameter(option: Field) -> str:
     declared = f"{option.name}: {option_type(option)}"
     if option.required:
         return declared
-    if option.kind == "enum":
+    if option.kind == "enum" and option.default:
         return f'{declared} = "{option.default}"'
     return f"{declared} = {str(option.default).title()}"
 
@@ -261,8 +262,10 @@ def method(verb: Verb):
 def verbs():
     structs = sorted({verb.result.type for verb in VERBS if verb.returns_struct})
     yield VERBS_HEAD.format(names=", ".join([*structs, "Rights"]))
-    for verb in VERBS:
-        yield from method(verb)
+    for handle, own_verbs in VERBS_BY_HANDLE.items():
+        yield VERBS_CLASS.format(handle=handle)
+        for verb in own_verbs:
+            yield from method(verb)
 
 
 def codes():

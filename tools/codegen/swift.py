@@ -33,7 +33,7 @@ def doc(item: Field | Type) -> str:
 def default(option: Field) -> str | None:
     if option.required:
         return None
-    if option.kind == "enum":
+    if option.kind == "enum" and option.default:
         return f".{camel(option.default)}"
     return option.default or EMPTY.get(option.check, "nil")
 

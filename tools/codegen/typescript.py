@@ -1,5 +1,7 @@
 """TypeScript: interfaces, the table of options for ts/arguments.ts, verbs and `ErrorCode`."""
 
+from functools import partial
+
 import error_codes
 from definitions import (
     CALLS,
@@ -9,7 +11,7 @@ from definitions import (
     LABELS,
     OPTIONS,
     OUTPUTS,
-    VERBS,
+    VERBS_BY_HANDLE,
     Field,
     Type,
     Verb,
@@ -33,19 +35,11 @@ ARGUMENTS = {
     "Option<Vec<String>>": ("readonly string[]", 'check.optional(o.{0}, "{0}", check.addresses)'),
     "Rights": ("types.Rights", 'check.optional(o.{0}, "{0}", check.text) ?? "read"'),
 }
-VERBS_HEAD = """\
+VERBS_IMPORTS = """\
 import * as check from "../arguments.js";
-import { type NativeNode, native } from "../native.js";
+import { native } from "../native.js";
 import { call } from "../outcome.js";
-import type * as types from "../types.js";
-
-/** The methods of `Node` that only call the method of the same name in the core. */
-export class Verbs {
-  readonly #native: NativeNode;
-
-  protected constructor(opened: NativeNode) {
-    this.#native = opened;
-  }"""
+import type * as types from "../types.js";"""
 
 
 def rename(name: str) -> str:
@@ -158,14 +152,20 @@ def method(verb: Verb):
     yield f"\n{block_comment(doc, '  ')}"
     yield f"  async {name}({positional}options?: {options_type(named)}): Promise<{result}> {{"
     yield f'    const o = check.options(options, "{name}", {[*named, "signal"]});'
-    yield f"    const given = [this.#native, {arguments}] as const;"
+    yield f"    const given = [contextOf(this).native, {arguments}] as const;"
     yield f"    return call(check.signal(o.signal), (cancel) => native.{name}(...given, cancel));"
     yield "  }"
 
 
-def verbs():
-    yield VERBS_HEAD
-    for verb in VERBS:
+def verbs(handle: str, base: str):
+    yield VERBS_IMPORTS
+    if base != "Handle":
+        yield f'import {{ {base} }} from "../{base.lower()}.js";'
+    imported = "Handle, contextOf" if base == "Handle" else "contextOf"
+    yield f'import {{ {imported} }} from "../context.js";\n'
+    yield f"/** The methods of `{handle}` that only call their namesakes in the core. */"
+    yield f"export class {handle}Verbs extends {base} {{"
+    for verb in VERBS_BY_HANDLE[handle]:
         yield from method(verb)
     yield "}"
 
@@ -181,6 +181,7 @@ FILES = {
     "bindings-node/ts/generated/types.ts": types,
     "bindings-node/ts/generated/calls.ts": calls,
     "bindings-node/ts/generated/options.ts": options,
-    "bindings-node/ts/generated/verbs.ts": verbs,
+    "bindings-node/ts/generated/database-verbs.ts": partial(verbs, "Database", "Handle"),
+    "bindings-node/ts/generated/node-verbs.ts": partial(verbs, "Node", "Database"),
     "bindings-node/ts/generated/error-code.ts": codes,
 }

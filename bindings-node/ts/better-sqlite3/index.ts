@@ -2,11 +2,11 @@
 
 import type Real from "better-sqlite3";
 import { type FileOptions, NodeFile } from "../node-file.js";
-import type { Node } from "../node.js";
+import type { Database as OpenDatabase } from "../database.js";
 import { firstOfAll } from "../single-row.js";
 
-/** A data directory, `":memory:"`, or an open node. The bytes of `serialize()` use no node. */
-type Source = string | Node | Buffer | null | undefined;
+/** A data directory, `":memory:"`, or an open node or database. The bytes of `serialize()` use no node. */
+type Source = string | OpenDatabase | Buffer | null | undefined;
 
 interface DatabaseConstructor {
   new (source?: Source, options?: Database.Options): Real.Database;

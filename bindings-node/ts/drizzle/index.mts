@@ -3,7 +3,9 @@
 import type * as orm from "drizzle-orm";
 import type * as core from "drizzle-orm/sqlite-core";
 import type { SqliteRemoteDatabase } from "drizzle-orm/sqlite-proxy";
-import type { Node } from "../node.js";
+import type { Database } from "../database.js";
+import { watchQuery } from "../live-query.js";
+import type { Subscription, SubscriptionOptions } from "../subscription.js";
 import { SessionPool } from "../pool.js";
 import type { SessionOptions } from "../types.js";
 import type { RunResult } from "./client.mjs";
@@ -27,12 +29,12 @@ export type QuorumliteDrizzleConfig<S extends Schema> = orm.DrizzleConfig<S> & {
 };
 
 /** The database returned by `drizzle`. A `batch` is one write, all or nothing, which never conflicts. */
-export type QuorumliteDatabase<S extends Schema = ByVersion<Record<string, never>, {}>> = ByVersion<
-  DatabaseV0<S> & Pick<SqliteRemoteDatabase, "batch">,
-  DatabaseV1<S>
-> & {
-  /** The node, which stays open until it is closed. */
-  readonly $client: Node;
+export type QuorumliteDatabase<
+  S extends Schema = ByVersion<Record<string, never>, {}>,
+  D extends Database = Database,
+> = ByVersion<DatabaseV0<S> & Pick<SqliteRemoteDatabase, "batch">, DatabaseV1<S>> & {
+  /** The node or database that was passed to `drizzle`. */
+  readonly $client: D;
 };
 
 /** The transaction passed to the callback of `db.transaction`. */
@@ -41,17 +43,34 @@ export type QuorumliteTransaction<S extends Schema> = Parameters<
 >[0];
 
 /** Drizzle has no `close`, and some applications call `drizzle` for each request. */
-const defaultPools = new WeakMap<Node, SessionPool>();
+const defaultPools = new WeakMap<Database, SessionPool>();
 
 /** `drizzle(await open("data"), options)`. The node's error is the `cause` of Drizzle's error. */
-export function drizzle<S extends Schema = ByVersion<Record<string, never>, {}>>(
-  node: Node,
-  config: QuorumliteDrizzleConfig<S> = {},
-): QuorumliteDatabase<S> {
-  if (typeof node?.session !== "function") {
-    throw new TypeError("drizzle takes an open node: drizzle(await open(dir), options)");
+export function drizzle<
+  S extends Schema = ByVersion<Record<string, never>, {}>,
+  D extends Database = Database,
+>(database: D, config: QuorumliteDrizzleConfig<S> = {}): QuorumliteDatabase<S, D> {
+  if (typeof database?.session !== "function") {
+    throw new TypeError(
+      "drizzle takes an open node or database: drizzle(await open(dir), options)",
+    );
   }
-  const pool = (!config.session && defaultPools.get(node)) || new SessionPool(node, config.session);
-  if (!config.session) defaultPools.set(node, pool);
-  return Object.assign(pooledDatabase(pool, config), { $client: node }) as QuorumliteDatabase<S>;
+  const pool =
+    (!config.session && defaultPools.get(database)) || new SessionPool(database, config.session);
+  if (!config.session) defaultPools.set(database, pool);
+  return Object.assign(pooledDatabase(pool, config), { $client: database }) as QuorumliteDatabase<
+    S,
+    D
+  >;
+}
+
+/**
+ * Starts a live query from a `select` or a relational query. It yields what awaiting the query
+ * would return: at once, and again whenever a write on any node has changed that.
+ */
+export function watch<T>(
+  query: PromiseLike<T> & { toSQL(): { sql: string } },
+  options?: SubscriptionOptions,
+): Promise<Subscription<T>> {
+  return watchQuery(query.toSQL().sql, () => query, options);
 }

@@ -4,7 +4,8 @@ import type { MigrationConfig } from "drizzle-orm/migrator";
 import type { SqliteRemoteDatabase } from "drizzle-orm/sqlite-proxy";
 import { migrate as migrateProxy } from "drizzle-orm/sqlite-proxy/migrator";
 import { native } from "../native.js";
-import type { Node } from "../node.js";
+import type { Database } from "../database.js";
+import { migrationLock } from "../migration-lock.js";
 import type { Session } from "../session.js";
 import { proxyDatabase } from "./proxy.mjs";
 
@@ -25,10 +26,12 @@ async function dangling(session: Session): Promise<Map<string, number>> {
  * Foreign keys are turned off first and checked at the end. A migration's own PRAGMA has no effect
  * inside a transaction, so rebuilding a table would otherwise delete the rows that refer to it.
  */
-export async function migrate(db: { $client: Node }, config: MigrationConfig): Promise<void> {
-  const node = db.$client;
-  await using _lock = await node.lock("drizzle migrations", { timeoutMs: WAIT_MS });
-  await using session = node.session({ consistency: "linearizable", busyTimeoutMs: WAIT_MS });
+export async function migrate(db: { $client: Database }, config: MigrationConfig): Promise<void> {
+  const database = db.$client;
+  await using _lock = await database.node.lock(migrationLock("drizzle migrations", database), {
+    timeoutMs: WAIT_MS,
+  });
+  await using session = database.session({ consistency: "linearizable", busyTimeoutMs: WAIT_MS });
   await session.execute("PRAGMA foreign_keys = OFF");
   await session.execute("BEGIN IMMEDIATE");
   let before: Map<string, number> | undefined;

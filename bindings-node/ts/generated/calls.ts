@@ -46,7 +46,7 @@ export interface WriteOptions {
 export interface TransactionOptions {
   /** The maximum number of retries after a conflict; 10 by default. */
   retries?: number | undefined;
-  /** Allows only reads, all from one snapshot. */
+  /** Allows only reads, all from one snapshot. Such a transaction never takes the write lock. */
   readOnly?: boolean | undefined;
   /**
    * How fresh the snapshot must be; by default the node's level. A transaction that writes is
@@ -54,8 +54,8 @@ export interface TransactionOptions {
    */
   consistency?: Consistency | undefined;
   /**
-   * When to take the write lock; `optimistic` by default. A retry after two conflicts uses
-   * `immediate`.
+   * When to take the write lock. The default is `immediate`, or `optimistic` on a dial-out
+   * replica. A retry after two conflicts always takes the lock at once.
    */
   mode?: TransactionMode | undefined;
   /** The deadline of each call. Given in milliseconds. */
@@ -111,7 +111,7 @@ export interface BackupOptions {
   /** Runs `VACUUM` on the copy to remove free pages. This needs disk space for two copies. */
   vacuum?: boolean | undefined;
   /**
-   * Compresses with gzip. `Node.load`, `importFile` and `Node.executeScriptFile` accept
+   * Compresses with gzip. `Database.load`, `importFile` and `Database.executeScriptFile` accept
    * compressed files.
    */
   compress?: boolean | undefined;

@@ -228,6 +228,11 @@ export const ErrorCode = {
    * write was not applied.
    */
   CONFIG_KEY_REUSED: "CONFIG_KEY_REUSED",
+  /**
+   * A write through the database was called within a transaction that holds its write lock, so
+   * each would have waited for the other. The write was not sent.
+   */
+  CONFIG_DEADLOCK: "CONFIG_DEADLOCK",
   /** A transaction or one of its streams was used after the commit or rollback. */
   CONFIG_TRANSACTION_OVER: "CONFIG_TRANSACTION_OVER",
   /**

@@ -78,7 +78,10 @@ export interface NodeOptions {
    * call. The default is 10 seconds and the maximum is one day. Given in milliseconds.
    */
   timeoutMs?: number | undefined;
-  /** The consistency level of reads that do not specify one. Default: `session`. */
+  /**
+   * The consistency level of reads that do not specify one. The default is `acknowledged`,
+   * which needs a majority of the cluster, or `session` on a dial-out replica.
+   */
   consistency?: Consistency | undefined;
   /**
    * The size in bytes that the Raft log may reach before its applied and durable entries are
@@ -588,7 +591,7 @@ export interface FeedInfo {
    * The URL to which the cluster sends the changes, or `null` if the application consumes them.
    */
   webhookUrl: string | null;
-  /** Whether the webhook is paused after a restore. See `Node.resumeFeed`. */
+  /** Whether the webhook is paused after a restore. See `Database.resumeFeed`. */
   paused: boolean;
   /** Why this node's last attempt to send the webhook failed, if it did. */
   error: string | null;

@@ -8,20 +8,21 @@
 
 import { SqliteAdapter } from "kysely";
 import type { Lock } from "../lock.js";
-import type { Node } from "../node.js";
+import type { Database } from "../database.js";
+import { migrationLock } from "../migration-lock.js";
 
 /** A dead process loses the lock within a minute. Other processes wait up to a day for it. */
 const LOCK_OPTIONS = { ttlMs: 60_000, timeoutMs: 86_400_000 };
 
 /** The adapter of `QuorumliteDialect`. */
 export class QuorumliteAdapter extends SqliteAdapter {
-  readonly #node: () => Node;
+  readonly #database: () => Database;
   /** By the `db` of each migrator, which is bound to its connection. */
   readonly #locks = new WeakMap<object, Lock>();
 
-  constructor(node: () => Node) {
+  constructor(database: () => Database) {
     super();
-    this.#node = node;
+    this.#database = database;
   }
 
   get supportsMultipleConnections(): boolean {
@@ -29,7 +30,9 @@ export class QuorumliteAdapter extends SqliteAdapter {
   }
 
   override async acquireMigrationLock(db: object, options: { lockTable: string }): Promise<void> {
-    this.#locks.set(db, await this.#node().lock(options.lockTable, LOCK_OPTIONS));
+    const database = this.#database();
+    const name = migrationLock(options.lockTable, database);
+    this.#locks.set(db, await database.node.lock(name, LOCK_OPTIONS));
   }
 
   /** Kysely calls this even if the lock was not acquired. */

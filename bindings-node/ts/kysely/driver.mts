@@ -8,6 +8,7 @@ import {
   type TransactionSettings,
 } from "kysely";
 import { QuorumliteError } from "../errors.js";
+import type { Database } from "../database.js";
 import type { Node } from "../node.js";
 import { SessionPool, checkInTransaction } from "../pool.js";
 import { type Session, executeUnlimited, queryBatches } from "../session.js";
@@ -16,10 +17,10 @@ import type { SessionOptions, SignalOptions, TransactionMode } from "../types.js
 /** The options of `QuorumliteDialect`. */
 export interface QuorumliteDialectConfig {
   /**
-   * An open node to borrow, or a function that opens one at the first query. `db.destroy()` closes
-   * only the latter.
+   * An open node or one of its databases to borrow, or a function that opens a node at the first
+   * query. `db.destroy()` closes only the latter.
    */
-  node: Node | (() => Promise<Node>);
+  node: Database | (() => Promise<Node>);
   /** The options of each session. docs/node.md lists the defaults that differ. */
   session?: SessionOptions;
   /**
@@ -107,7 +108,8 @@ export class QuorumliteDriver implements Driver {
   readonly #connections = new WeakMap<Session, Connection>();
   readonly #lent = new Set<Session>();
   readonly #destroyed = new AbortController();
-  #node: Node | undefined;
+  /** The node that this driver has opened. */
+  #opened: Node | undefined;
   #pool: SessionPool | undefined;
 
   constructor(config: QuorumliteDialectConfig) {
@@ -116,8 +118,8 @@ export class QuorumliteDriver implements Driver {
 
   async init(): Promise<void> {
     const { node, session, transactionMode = session?.transactionMode } = this.#config;
-    this.#node = typeof node === "function" ? await node() : node;
-    this.#pool = new SessionPool(this.#node, { ...session, transactionMode });
+    const database = typeof node === "function" ? (this.#opened = await node()) : node;
+    this.#pool = new SessionPool(database, { ...session, transactionMode });
   }
 
   async acquireConnection(): Promise<DatabaseConnection> {
@@ -177,6 +179,6 @@ export class QuorumliteDriver implements Driver {
     this.#destroyed.abort();
     await Promise.all([...this.#lent].map((session) => session.close()));
     await this.#pool?.closeIdle();
-    if (typeof this.#config.node === "function") await this.#node?.close();
+    await this.#opened?.close();
   }
 }

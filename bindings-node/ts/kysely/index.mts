@@ -10,7 +10,9 @@ import {
   SqliteIntrospector,
   SqliteQueryCompiler,
 } from "kysely";
-import type { Node } from "../node.js";
+import type { Database } from "../database.js";
+import { watchQuery } from "../live-query.js";
+import type { Subscription, SubscriptionOptions } from "../subscription.js";
 import { QuorumliteAdapter } from "./adapter.mjs";
 import { type QuorumliteDialectConfig, QuorumliteDriver } from "./driver.mjs";
 
@@ -20,23 +22,23 @@ export { type QuorumliteDialectConfig, QuorumliteDriver };
 export class QuorumliteDialect implements Dialect {
   readonly #config: QuorumliteDialectConfig;
   /** Once a driver has it: before any migration. */
-  #node: Node | undefined;
+  #database: Database | undefined;
 
   constructor(config: QuorumliteDialectConfig) {
     const { node, transactionMode = "immediate" } = config;
     if (typeof node !== "function" && typeof node?.session !== "function") {
       throw new TypeError(
-        "QuorumliteDialect takes { node }: an open node, or a function that opens one",
+        "QuorumliteDialect takes { node }: an open node or database, or a function that opens a node",
       );
     }
     if (!["immediate", "deferred", "optimistic"].includes(transactionMode)) {
       throw new TypeError('transactionMode must be "immediate", "deferred" or "optimistic"');
     }
     if (typeof node === "function") {
-      this.#config = { ...config, node: async () => (this.#node = await node()) };
+      this.#config = { ...config, node: async () => (this.#database = await node()) };
     } else {
       this.#config = { ...config };
-      this.#node = node;
+      this.#database = node;
     }
   }
 
@@ -49,10 +51,21 @@ export class QuorumliteDialect implements Dialect {
   }
 
   createAdapter(): DialectAdapter {
-    return new QuorumliteAdapter(() => this.#node as Node);
+    return new QuorumliteAdapter(() => this.#database as Database);
   }
 
   createIntrospector(db: Kysely<any>): DatabaseIntrospector {
     return new SqliteIntrospector(db);
   }
+}
+
+/**
+ * Starts a live query from a `selectFrom`. It yields what `execute()` would return: at once, and
+ * again whenever a write on any node has changed that.
+ */
+export function watch<T>(
+  query: { compile(): { sql: string }; execute(): Promise<T> },
+  options?: SubscriptionOptions,
+): Promise<Subscription<T>> {
+  return watchQuery(query.compile().sql, () => query.execute(), options);
 }

@@ -2,7 +2,9 @@
 
 import * as check from "../arguments.js";
 import { native } from "../native.js";
-import { type Node, open } from "../node.js";
+import { MADE_BY_OPEN, contextOf } from "../context.js";
+import { Database } from "../database.js";
+import { Node, open } from "../node.js";
 import { SessionPool, type Within } from "../pool.js";
 import { executeUnlimited } from "../session.js";
 import type { NodeOptions, SessionOptions } from "../types.js";
@@ -53,8 +55,19 @@ async function transaction(pool: SessionPool, format: Format): Promise<AdapterTr
   };
 }
 
-function adapter(node: Node, format: Format, given?: SessionOptions): Adapter {
-  const pool = new SessionPool(node, given);
+/** The same database with every INTEGER as a bigint, by which `resultSet` tells it from a REAL. */
+function withBigint(database: Database): Database {
+  const context = contextOf(database);
+  return new Database(
+    MADE_BY_OPEN,
+    { ...context, native: native.withBigint(context.native) },
+    database.node,
+  );
+}
+
+/** Disposing of the adapter closes `database` if that is a node. */
+function adapter(database: Database, format: Format, given?: SessionOptions): Adapter {
+  const pool = new SessionPool(database, given);
   return {
     ...queryable(pool.alone, format),
     async executeScript(script) {
@@ -72,7 +85,10 @@ function adapter(node: Node, format: Format, given?: SessionOptions): Adapter {
       }
       return transaction(pool, format).catch(format.rethrow);
     },
-    dispose: () => pool.closeIdle().then(() => node.close()),
+    async dispose() {
+      await pool.closeIdle();
+      if (database instanceof Node) await database.close();
+    },
   };
 }
 
@@ -80,13 +96,14 @@ function adapter(node: Node, format: Format, given?: SessionOptions): Adapter {
 export class PrismaQuorumlite {
   readonly provider = NAMES.provider;
   readonly adapterName = NAMES.adapterName;
-  readonly #dir: string;
+  readonly #source: string | Database;
   readonly #options: NodeOptions | undefined;
   readonly #session: SessionOptions | undefined;
   readonly #format: Format;
 
   constructor(config: PrismaQuorumliteConfig) {
     const o = check.options(config, "PrismaQuorumlite", [
+      "database",
       "dir",
       "node",
       "session",
@@ -97,7 +114,15 @@ export class PrismaQuorumlite {
     if (format !== "iso8601" && format !== "unixepoch-ms") {
       throw new TypeError('timestampFormat must be "iso8601" or "unixepoch-ms"');
     }
-    this.#dir = check.directory(o.dir);
+    if (o.database !== undefined && !(o.database instanceof Database)) {
+      throw new TypeError(
+        `database must be an open node or database, not ${check.describe(o.database)}`,
+      );
+    }
+    if (o.database && (o.dir !== undefined || o.node !== undefined)) {
+      throw new TypeError("the database is already open: omit 'dir' and 'node'");
+    }
+    this.#source = o.database ?? check.directory(o.dir);
     this.#options = config.node;
     this.#session = config.session;
     const asLibsql = check.boolean(o.libsqlErrors ?? false, "libsqlErrors");
@@ -107,10 +132,13 @@ export class PrismaQuorumlite {
     };
   }
 
-  /** Opens the node. The adapter's `dispose()` closes it. */
+  /** Opens the node in `dir`, which the adapter's `dispose()` closes, or else borrows `database`. */
   async connect(): Promise<Adapter> {
-    const node = await open(this.#dir, { ...this.#options, bigint: true });
-    return adapter(node, this.#format, this.#session);
+    const database =
+      typeof this.#source === "string"
+        ? await open(this.#source, { ...this.#options, bigint: true })
+        : withBigint(this.#source);
+    return adapter(database, this.#format, this.#session);
   }
 
   /** An empty database in memory. */

@@ -1,11 +1,14 @@
 /** Our options and Prisma 7's driver adapter types, declared here to avoid a dependency. */
 
+import type { Database } from "../database.js";
 import type { NodeOptions, SessionOptions } from "../types.js";
 
 /** The configuration of `PrismaQuorumlite`. */
 export interface PrismaQuorumliteConfig {
-  /** The data directory, or `":memory:"`. */
-  dir: string | URL;
+  /** An open node or one of its databases, which stays open. Pass either this or `dir`. */
+  database?: Database;
+  /** The data directory, or `":memory:"`. The adapter opens and closes its node. */
+  dir?: string | URL;
   /** The options of `open`, such as those for joining a cluster. */
   node?: NodeOptions;
   /** The options of each session. docs/node.md lists the defaults that differ. */

@@ -7,8 +7,8 @@
         node.execute("INSERT INTO t(name) VALUES (?)", ["ann"])
         print(node.query("SELECT * FROM t")[0]["name"])
 
-Start with ``open`` and ``Node``. ``quorumlite.aio`` has the same API for asyncio and trio. Database
-errors derive from ``quorumlite.Error``. Timeouts are in seconds.
+Start with ``open``, ``Database`` and ``Node``. ``quorumlite.aio`` has the same API for asyncio and
+trio. Database errors derive from ``quorumlite.Error``. Timeouts are in seconds.
 
 ``quorumlite.dbapi2.connect`` opens the same database with Python's own ``sqlite3``.
 
@@ -72,6 +72,7 @@ from ._migrations import Migration, MigrationReport
 from ._node import open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
 from ._results import ColumnInfo, OutboxWrite, StatementInfo
+from ._sync.database import Database
 from ._sync.feed import Feed
 from ._sync.lock import Lock
 from ._sync.node import Node
@@ -80,7 +81,8 @@ from ._sync.queue import QueuedWrite
 from ._sync.session import Session
 from ._sync.streams import EventStream, RowStream, Watch
 from ._sync.transaction import Transaction
-from ._types import Params, Path, Statement, Value
+from ._tracing import StatementEvent
+from ._types import Param, Params, Path, Statement, Value
 
 __all__ = [
     "AlreadyCommittedError",
@@ -100,6 +102,7 @@ __all__ = [
     "ContentHash",
     "CorruptionError",
     "DataError",
+    "Database",
     "DatabaseError",
     "Error",
     "ErrorCode",
@@ -123,6 +126,7 @@ __all__ = [
     "OperationalError",
     "Outbox",
     "OutboxWrite",
+    "Param",
     "Params",
     "Path",
     "ProgrammingError",
@@ -139,6 +143,7 @@ __all__ = [
     "Session",
     "SnapshotProgress",
     "Statement",
+    "StatementEvent",
     "StatementInfo",
     "Status",
     "TimeoutError",

@@ -11,13 +11,13 @@ from typing import Any, TypeAlias
 from urllib.parse import unquote, urlsplit
 
 from . import _quorumlite
-from ._async.node import AsyncNode
+from ._async.database import AsyncDatabase
 from ._errors import ConfigError, Error, NotSupportedError, OperationalError
 from ._node import open, open_shared
-from ._sync.node import Node
+from ._sync.database import Database
 
-Database: TypeAlias = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Node | AsyncNode
-"""A directory, ``":memory:"``, a URL, or a node that is open."""
+Source: TypeAlias = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Database | AsyncDatabase
+"""A directory, ``":memory:"``, a URL, or an open node or one of its databases."""
 
 NODE_OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout", "consistency"}
 """The options that ``connect`` passes to ``open`` under the same name."""
@@ -32,7 +32,7 @@ class _Share:
     That works with any ``factory``, and also if a cursor outlives ``close()``.
     """
 
-    def __init__(self, node: Node | AsyncNode, is_borrowed: bool) -> None:
+    def __init__(self, node: Database | AsyncDatabase, is_borrowed: bool) -> None:
         self.node, self._is_borrowed = node, is_borrowed
 
     def __call__(self) -> None:
@@ -44,12 +44,12 @@ class _Share:
 
 
 def connect(
-    database: Database, arguments: dict[str, Any], options: dict[str, Any]
+    database: Source, arguments: dict[str, Any], options: dict[str, Any]
 ) -> sqlite3.Connection:
     """Implement ``dbapi2.connect``. ``arguments`` are for ``sqlite3``, and ``options`` are ours."""
     query = ""
     try:
-        if not isinstance(database, (Node, AsyncNode)):
+        if not isinstance(database, (Database, AsyncDatabase)):
             database = os.fsdecode(database) or ":memory:"
             if database.startswith("quorumlite:"):
                 options = _add_url_options(database, options)
@@ -120,18 +120,18 @@ def _apply_mode(arguments: dict[str, Any], options: dict[str, Any]) -> None:
     if mode not in ("deferred", "immediate") or {"idle_timeout", "total_timeout"} & options.keys():
         raise _refused(
             'sqlite3 has the transaction modes "deferred" and "immediate", and no idle_timeout or '
-            "total_timeout: use Node.session for the others"
+            "total_timeout: use Database.session for the others"
         )
     if mode == "immediate" and arguments["isolation_level"] == "":
         arguments["isolation_level"] = "IMMEDIATE"
 
 
-def _share(database: str | Node | AsyncNode, options: dict[str, Any]) -> _Share:
+def _share(database: str | Database | AsyncDatabase, options: dict[str, Any]) -> _Share:
     if isinstance(database, str):
         timeout, name = options.pop("node_timeout", None), options.pop("db", None)
         return _Share(open_shared(database, timeout=timeout, database=name, **options), False)
-    if isinstance(database, Node) and "db" in options:
-        database = database.database(options.pop("db"))
+    if isinstance(database, Database) and "db" in options:
+        database = database.node.database(options.pop("db"))
     if options:
         raise TypeError(f"the node is already open: omit {', '.join(options)}")
     return _Share(database, True)

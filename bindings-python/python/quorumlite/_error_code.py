@@ -174,6 +174,9 @@ class ErrorCode:
     CONFIG_KEY_REUSED: Final = "CONFIG_KEY_REUSED"
     """The idempotency key belongs to an applied write with different SQL or parameters; this
     write was not applied."""
+    CONFIG_DEADLOCK: Final = "CONFIG_DEADLOCK"
+    """A write through the database was called within a transaction that holds its write lock,
+    so each would have waited for the other. The write was not sent."""
     CONFIG_TRANSACTION_OVER: Final = "CONFIG_TRANSACTION_OVER"
     """A transaction or one of its streams was used after the commit or rollback."""
     CONFIG_RESTORE: Final = "CONFIG_RESTORE"

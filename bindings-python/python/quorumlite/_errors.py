@@ -24,7 +24,11 @@ class Error(standard.Error):
     """A stable code, such as ``SQLITE_CONSTRAINT_UNIQUE`` or ``NO_LEADER``."""
 
     retryable: bool
-    """Whether the same call may succeed later without any change."""
+    """Whether the same call can safely be repeated, and may then succeed."""
+
+    maybe_applied: bool
+    """Whether the failed write, or a part of it, was or may still be applied. Repeat it only with
+    an idempotency key, or after checking the data."""
 
     leader: str | None
     """The id of the leader, if known."""
@@ -39,6 +43,7 @@ class Error(standard.Error):
         kind: str = "",
         code: str = "",
         retryable: bool = False,
+        maybe_applied: bool = False,
         leader: str | None = None,
         sqlite_code: int | None = None,
     ) -> None:
@@ -46,6 +51,7 @@ class Error(standard.Error):
         self.kind = kind
         self.code = code
         self.retryable = retryable
+        self.maybe_applied = maybe_applied
         self.leader = leader
         self.sqlite_code = sqlite_code
 
@@ -79,7 +85,7 @@ class UnavailableError(OperationalError):
 
 
 class TimeoutError(OperationalError, builtins.TimeoutError):
-    """The deadline passed; ``code`` says whether a write may still be applied."""
+    """The deadline passed; ``maybe_applied`` says whether a write may still be applied."""
 
 
 class BusyError(OperationalError):

@@ -74,8 +74,9 @@ class Options(TypedDict, total=False):
     timeout: float | None
     """How long opening waits for the node to join and be ready, and the default timeout of
     every call. The default is 10 seconds and the maximum is one day. Given in seconds."""
-    consistency: Consistency
-    """The consistency level of reads that do not specify one."""
+    consistency: Consistency | None
+    """The consistency level of reads that do not specify one. The default is ``acknowledged``,
+    which needs a majority of the cluster, or ``session`` on a dial-out replica."""
     max_log_bytes: int | None
     """The size in bytes that the Raft log may reach before its applied and durable entries are
     purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
@@ -219,7 +220,9 @@ _ARGUMENTS = """
         timeout: How long opening waits for the node to join and be ready, and the default
             timeout of every call. The default is 10 seconds and the maximum is one day. Given
             in seconds.
-        consistency: The consistency level of reads that do not specify one.
+        consistency: The consistency level of reads that do not specify one. The default is
+            ``acknowledged``, which needs a majority of the cluster, or ``session`` on a
+            dial-out replica.
         max_log_bytes: The size in bytes that the Raft log may reach before its applied and
             durable entries are purged. The default is 32 MiB and the minimum is 1 MiB. At most
             an eighth of the disk is used.
@@ -325,7 +328,7 @@ def expand_options(function: _F) -> _F:
         insecure: bool = False,
         role: Role = "voter",
         timeout: float | None = None,
-        consistency: Consistency = "session",
+        consistency: Consistency | None = None,
         max_log_bytes: int | None = None,
         check_interval: float | None = None,
         failure_domain: str | None = None,
@@ -481,13 +484,14 @@ _KEYWORDS["Unpack[core.WriteOptions]"] = """
 
 class TransactionOptions(TypedDict, total=False):
     read_only: bool
-    """Allows only reads, all from one snapshot."""
+    """Allows only reads, all from one snapshot. Such a transaction never takes the write
+    lock."""
     consistency: Consistency | None
     """How fresh the snapshot must be; by default the node's level. A transaction that writes is
     validated against the newest state regardless."""
-    mode: TransactionMode
-    """When to take the write lock; ``optimistic`` by default. A retry after two conflicts uses
-    ``immediate``."""
+    mode: TransactionMode | None
+    """When to take the write lock. The default is ``immediate``, or ``optimistic`` on a
+    dial-out replica. A retry after two conflicts always takes the lock at once."""
     timeout: float | None
     """The deadline of each call. Given in seconds."""
     idle_timeout: float | None
@@ -502,11 +506,12 @@ class TransactionOptions(TypedDict, total=False):
 
 _KEYWORDS["Unpack[core.TransactionOptions]"] = """
     Keyword Args:
-        read_only: Allows only reads, all from one snapshot.
+        read_only: Allows only reads, all from one snapshot. Such a transaction never takes the
+            write lock.
         consistency: How fresh the snapshot must be; by default the node's level. A transaction
             that writes is validated against the newest state regardless.
-        mode: When to take the write lock; ``optimistic`` by default. A retry after two
-            conflicts uses ``immediate``.
+        mode: When to take the write lock. The default is ``immediate``, or ``optimistic`` on a
+            dial-out replica. A retry after two conflicts always takes the lock at once.
         timeout: The deadline of each call. Given in seconds.
         idle_timeout: The longest pause between statements before the transaction can lose its
             snapshot or the write lock; 5 s by default. Given in seconds.
@@ -566,8 +571,8 @@ class BackupOptions(TypedDict, total=False):
     """Runs ``VACUUM`` on the copy to remove free pages. This needs disk space for two
     copies."""
     compress: bool
-    """Compresses with gzip. ``Node.load``, ``import_file`` and ``Node.execute_script_file``
-    accept compressed files."""
+    """Compresses with gzip. ``Database.load``, ``import_file`` and
+    ``Database.execute_script_file`` accept compressed files."""
     after: int
     """Waits until this log index is applied, for example that of a write made on another
     node."""
@@ -580,8 +585,8 @@ _KEYWORDS["Unpack[core.BackupOptions]"] = """
             error.
         vacuum: Runs ``VACUUM`` on the copy to remove free pages. This needs disk space for two
             copies.
-        compress: Compresses with gzip. ``Node.load``, ``import_file`` and
-            ``Node.execute_script_file`` accept compressed files.
+        compress: Compresses with gzip. ``Database.load``, ``import_file`` and
+            ``Database.execute_script_file`` accept compressed files.
         after: Waits until this log index is applied, for example that of a write made on
             another node.
 """
@@ -1012,7 +1017,7 @@ class FeedInfo(Record):
     """The URL to which the cluster sends the changes, or ``None`` if the application consumes
     them."""
     paused: bool
-    """Whether the webhook is paused after a restore. See ``Node.resume_feed``."""
+    """Whether the webhook is paused after a restore. See ``Database.resume_feed``."""
     error: str | None
     """Why this node's last attempt to send the webhook failed, if it did."""
 

@@ -1,17 +1,13 @@
-"""The argument and result types of ``Node.migrate``."""
+"""The argument and result types of ``Database.migrate``."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
 
-from . import _quorumlite
 from ._record import Record
 from ._types import Path
-
-if TYPE_CHECKING:
-    from ._quorumlite import NativeMigrator, NativeNode
 
 
 @final
@@ -46,7 +42,7 @@ class Migration(Record):
 
 @final
 class MigrationReport(Record):
-    """The result of ``Node.migrate``: versions in ascending order.
+    """The result of ``Database.migrate``: versions in ascending order.
 
     Attributes:
         applied: Applied by this call.
@@ -64,16 +60,18 @@ class MigrationReport(Record):
 Migrations = Path | Iterable[Migration | tuple[int, str, str | Callable[[Any], object]]]
 
 
-def start_migrator(
-    node: NativeNode, migrations: Migrations, dry_run: bool, timeout: float | None
-) -> tuple[NativeMigrator, dict[int, Callable[[Any], object]]]:
-    """Return the native migrator, and the migrations that are functions by version."""
+NativeMigration = tuple[int, str, str | None, bool]
+
+
+def native_migrations(
+    migrations: Migrations,
+) -> tuple[object, list[NativeMigration], dict[int, Callable[[Any], object]]]:
+    """Return the folder or the list for a native migrator, and the functions by version."""
     if isinstance(migrations, (str, bytes, os.PathLike)):
-        return _quorumlite.migrator(node, migrations, [], dry_run, timeout), {}
+        return migrations, [], {}
     each = [m if isinstance(m, Migration) else Migration(*m) for m in migrations]
     fields = [
         (m.version, m.name, m.work if isinstance(m.work, str) else None, m.foreign_keys_off)
         for m in each
     ]
-    functions = {m.version: m.work for m in each if not isinstance(m.work, str)}
-    return _quorumlite.migrator(node, None, fields, dry_run, timeout), functions
+    return None, fields, {m.version: m.work for m in each if not isinstance(m.work, str)}

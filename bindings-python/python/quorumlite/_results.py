@@ -1,12 +1,27 @@
-"""The records returned by sessions and the outbox."""
+"""The results of queries for one row, and the records returned by sessions and the outbox."""
 
 from __future__ import annotations
 
-from typing import final
+from typing import Any, TypeVar, final
 
 from ._errors import Error
+from ._quorumlite import Row, Rows
 from ._record import Record
 from ._types import Value
+
+_T = TypeVar("_T")
+
+
+def first_row(rows: Rows, row_type: type[_T] | None) -> Row | _T | None:
+    """Return the result of ``query_one``."""
+    if not rows:
+        return None
+    return rows[0] if row_type is None else rows[0].as_type(row_type)
+
+
+def first_value(rows: Rows) -> Any:
+    """Return the result of ``query_value``."""
+    return rows[0][0] if rows else None
 
 
 @final

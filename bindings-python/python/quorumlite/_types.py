@@ -4,12 +4,32 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+
+if TYPE_CHECKING:
+    from array import array
+    from datetime import date
+    from uuid import UUID
 
 Value: TypeAlias = int | float | str | bytes | bytearray | memoryview | None
-"""A storable value. A ``bool`` is an ``int``; no other type is converted."""
+"""A value that is stored as it is. A ``bool`` is an ``int``."""
 
-Params: TypeAlias = Sequence[Value] | Mapping[str, Value] | None
+
+class _Array(Protocol):
+    """An array such as NumPy's."""
+
+    @property
+    def ndim(self) -> int: ...
+
+
+if TYPE_CHECKING:
+    Param: TypeAlias = Value | date | UUID | list[float] | tuple[float, ...] | array[float] | _Array
+    """A value that can be bound. docs/types.md has the stored form of each type."""
+else:
+    # Importing these types would make importing the package slower.
+    Param = object
+
+Params: TypeAlias = Sequence[Param] | Mapping[str, Param] | None
 """A sequence binds to ``?``, a mapping to ``:name``, ``@name`` or ``$name``."""
 
 Statement: TypeAlias = str | tuple[str] | tuple[str, Params] | list[Any]

@@ -15,6 +15,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from . import _exit, _quorumlite
+from ._async.database import AsyncDatabase
 from ._async.feed import AsyncFeed
 from ._async.lock import AsyncLock
 from ._async.node import AsyncNode
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
     from aiosqlite import Row as Row
     from typing_extensions import Unpack
 
-    from ._driver import Database
+    from ._driver import Source
 else:
 
     def __getattr__(name: str) -> Any:
@@ -52,6 +53,7 @@ else:
 
 
 __all__ = [
+    "AsyncDatabase",
     "AsyncEventStream",
     "AsyncFeed",
     "AsyncLock",
@@ -87,7 +89,7 @@ def open(dir: Path, **options: Unpack[Options]) -> Request[AsyncNode]:
     return Request(opened())
 
 
-def connect(database: Database, *, iter_chunk_size: int = 64, **options: Any) -> Connection:
+def connect(database: Source, *, iter_chunk_size: int = 64, **options: Any) -> Connection:
     """Return an ``aiosqlite.Connection``: ``await`` it, or use it with ``async with``.
 
     Args:

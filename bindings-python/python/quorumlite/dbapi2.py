@@ -19,7 +19,7 @@ if not _typing.TYPE_CHECKING:
 
 
 def connect(  # noqa: D417
-    database: _driver.Database,
+    database: _driver.Source,
     timeout: float = 5.0,
     detect_types: int = 0,
     isolation_level: str | None = "",
@@ -36,13 +36,12 @@ def connect(  # noqa: D417
     Args:
         database: A directory, which is created if necessary; ``":memory:"``; a URL such as
             ``quorumlite:///data/n1?listen=127.0.0.1:7001&join=127.0.0.1:7002&secret=…``; or a
-            ``quorumlite.Node`` or ``AsyncNode``. All connections to one directory share a node,
+            node or ``Database`` of either API. All connections to one directory share a node,
             also across processes. It closes two seconds after the last of them.
         options: Those of ``quorumlite.open``, whose ``timeout`` is named ``node_timeout`` here,
             and whose ``database`` is named ``db``.
-            ``consistency`` applies to this connection; the default is ``"acknowledged"``, or
-            ``"session"`` on a dial-out replica. ``transaction_mode="immediate"`` is short for
-            ``isolation_level="IMMEDIATE"``.
+            ``consistency`` applies to this connection; the default is the node's level.
+            ``transaction_mode="immediate"`` is short for ``isolation_level="IMMEDIATE"``.
 
     Raises:
         OperationalError: The node cannot be opened. The exception is also a ``quorumlite.Error``.

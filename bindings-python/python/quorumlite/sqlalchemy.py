@@ -4,22 +4,30 @@ create_engine("sqlite+quorumlite:///data/app")
 create_engine("sqlite+quorumlite://:secret@/data/n1?listen=127.0.0.1:7001&join=127.0.0.1:7002")
 
 The secret stands where others have a password, as SQLAlchemy keeps that out of logs.
+For an open node or one of its databases, use this module's `create_engine`.
 """
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
+import sqlalchemy
 from sqlalchemy.dialects.sqlite.aiosqlite import AsyncAdapt_aiosqlite_dbapi, SQLiteDialect_aiosqlite
 from sqlalchemy.dialects.sqlite.pysqlite import SQLiteDialect_pysqlite
-from sqlalchemy.engine import URL
+from sqlalchemy.engine import URL, Engine
 from sqlalchemy.util import asbool
 
 from . import aio, dbapi2
+from ._async.database import AsyncDatabase
 from ._driver import url_options
 from ._errors import ConfigError
+from ._sync.database import Database
+
+if TYPE_CHECKING:
+    from sqlalchemy.ext.asyncio import AsyncEngine
 
 _SQLITE3_OPTIONS = frozenset(
     ("cached_statements", "check_same_thread", "detect_types", "isolation_level", "timeout", "uri")
@@ -97,3 +105,38 @@ class AsyncDialect(Dialect, SQLiteDialect_aiosqlite):
         import aiosqlite  # noqa: F401  # Its absence would show as a missing attribute.
 
         return AsyncAdapt_aiosqlite_dbapi(aio, dbapi2)
+
+
+def create_engine(database: Database | AsyncDatabase, **options: Any) -> Engine:
+    """Return an engine on an open node or one of its databases, which it does not close.
+
+    ``options`` are those of ``sqlalchemy.create_engine``.
+    """
+    engine = sqlalchemy.create_engine(_url_of(database), **options)
+    _connect_to(database, engine)
+    return engine
+
+
+def create_async_engine(database: Database | AsyncDatabase, **options: Any) -> AsyncEngine:
+    """As ``create_engine``, for ``sqlalchemy.ext.asyncio``. It needs aiosqlite."""
+    from sqlalchemy.ext import asyncio
+
+    engine = asyncio.create_async_engine(_url_of(database), **options)
+    _connect_to(database, engine.sync_engine)
+    return engine
+
+
+def _url_of(database: object) -> URL:
+    if not isinstance(database, (Database, AsyncDatabase)):
+        found = type(database).__name__
+        raise TypeError(f"this takes a node or a Database, not {found}: pass a URL to SQLAlchemy")
+    # The URL only makes SQLAlchemy choose the pool for a file. It must not name a directory that
+    # an engine made from `engine.url` could create.
+    return URL.create("sqlite+quorumlite", database=os.devnull)
+
+
+def _connect_to(database: Database | AsyncDatabase, engine: Engine) -> None:
+    def replace_source(dialect: Any, record: Any, arguments: list[Any], options: Any) -> None:
+        arguments[0] = database
+
+    sqlalchemy.event.listen(engine, "do_connect", replace_source)

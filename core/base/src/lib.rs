@@ -29,6 +29,7 @@ pub mod cancel;
 pub mod changes;
 mod clock;
 pub mod consistency;
+mod datetime;
 mod deserialize;
 pub mod env;
 pub mod error;

@@ -175,7 +175,7 @@ pub struct FeedInfo {
     pub lost: bool,
     /// The URL to which the cluster sends the changes, or `None` if the application consumes them.
     pub webhook_url: Option<String>,
-    /// Whether the webhook is paused after a restore. See `Node::resume_feed`.
+    /// Whether the webhook is paused after a restore. See `Database::resume_feed`.
     pub paused: bool,
     /// Why this node's last attempt to send the webhook failed, if it did.
     pub error: Option<String>,

@@ -1,7 +1,11 @@
 //! [`Value`]: the five types that SQLite stores, and conversions from Rust's own.
 
-/// A value as SQLite stores it (<https://www.sqlite.org/datatype3.html>). The application chooses
-/// how to represent dates, booleans and decimals.
+use std::time::SystemTime;
+
+use crate::datetime;
+
+/// A value as SQLite stores it (<https://www.sqlite.org/datatype3.html>). Times, UUIDs and float
+/// vectors convert to the same stored form in every language (`docs/types.md`).
 #[derive(Debug, Clone, PartialEq, Default)]
 pub enum Value {
     /// NULL.
@@ -104,6 +108,36 @@ from_into!(f32 => Real, f64 => Real, &str => Text, String => Text, &String => Te
 impl<const N: usize> From<&[u8; N]> for Value {
     fn from(v: &[u8; N]) -> Self {
         Value::Blob(v.to_vec())
+    }
+}
+
+/// TEXT in UTC, such as `2027-01-04 12:30:00.250`, which sorts by time and compares with
+/// `CURRENT_TIMESTAMP`. A time outside the years 0 to 9999 becomes the nearest one within them.
+impl From<SystemTime> for Value {
+    fn from(time: SystemTime) -> Self {
+        Value::Text(datetime::format(time))
+    }
+}
+
+/// A BLOB of little-endian floats, which is the format of sqlite-vec.
+impl From<&[f32]> for Value {
+    fn from(vector: &[f32]) -> Self {
+        Value::Blob(vector.iter().flat_map(|float| float.to_le_bytes()).collect())
+    }
+}
+
+/// A BLOB of little-endian floats, which is the format of sqlite-vec.
+impl From<Vec<f32>> for Value {
+    fn from(vector: Vec<f32>) -> Self {
+        vector.as_slice().into()
+    }
+}
+
+/// Lower-case TEXT with hyphens, as the SQL function `uuid()` returns it.
+#[cfg(feature = "uuid")]
+impl From<uuid::Uuid> for Value {
+    fn from(id: uuid::Uuid) -> Self {
+        Value::Text(id.to_string())
     }
 }
 

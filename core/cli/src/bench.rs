@@ -6,7 +6,7 @@
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-use quorumlite::{Node, ReadOptions, Statement, Value, WriteOptions};
+use quorumlite::{Database, ReadOptions, Statement, Value, WriteOptions};
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -52,7 +52,7 @@ pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
 
 /// Runs each client in a closed loop, for at least one request.
 async fn measure(
-    node: &Node,
+    node: &Database,
     args: &BenchArgs,
     work: Work,
     statement: &Statement,

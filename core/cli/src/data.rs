@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use quorumlite::driver::AutoDecompress;
 use quorumlite::pages::{Places, copies_folder, resolve};
 use quorumlite::{
-    BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, ErrorCode, LoadOptions,
-    Node, WriteOptions,
+    BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, Database, ErrorCode,
+    LoadOptions, Node, WriteOptions,
 };
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -111,7 +111,11 @@ pub fn dump(args: NodeArgs, database: &DatabaseArg, json: bool) -> Result<(), Fa
 }
 
 /// Writes the database as SQL: all of it, or the tables that are `LIKE` one of `tables`.
-pub async fn write_dump(node: &Node, tables: Vec<String>, out: &mut Output) -> Result<(), Failure> {
+pub async fn write_dump(
+    node: &Database,
+    tables: Vec<String>,
+    out: &mut Output,
+) -> Result<(), Failure> {
     copy(make_dump(node, tables).await?.0, out).await
 }
 
@@ -149,7 +153,7 @@ fn unusable(error: io::Error) -> Failure {
 
 /// Dumps into a temporary file that is deleted however the process exits. Also returns the log
 /// index.
-async fn make_dump(node: &Node, tables: Vec<String>) -> Result<(File, u64), Failure> {
+async fn make_dump(node: &Database, tables: Vec<String>) -> Result<(File, u64), Failure> {
     let folder = tempfile::tempdir().map_err(unusable)?;
     let file = folder.path().join("dump.sql");
     let options = BackupOptions { format: BackupFormat::Sql, tables, ..Default::default() };
@@ -246,7 +250,7 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
 
 /// The database to replace. A missing one is created if it is a file of `quorumlite run`, or if the
 /// load undoes its drop. Any other unknown name is more likely a typing error.
-async fn open_for_load(node: &Node, args: &LoadArgs, json: bool) -> Result<Node, Failure> {
+async fn open_for_load(node: &Node, args: &LoadArgs, json: bool) -> Result<Database, Failure> {
     let Some(name) = &args.database.name else { return args.database.open(node).await };
     let unknown = match node.database(name).await {
         Err(error) if error.code() == ErrorCode::ConfigDatabaseUnknown => error,
@@ -264,10 +268,10 @@ async fn open_for_load(node: &Node, args: &LoadArgs, json: bool) -> Result<Node,
          before it was dropped, restart that, for example with `quorumlite move`"
     );
     print_warning(&warning, json);
-    Ok(node.on_database(name))
+    Ok(node.sibling(name))
 }
 
-/// Prints the result of [`Node::load_warnings`] on standard error. The load has succeeded, so an
+/// Prints the result of [`Database::load_warnings`] on standard error. The load has succeeded, so an
 /// error is only a warning too.
 pub fn print_load_warnings(warnings: quorumlite::Result<Vec<String>>, json: bool) {
     let failed = |e| vec![format!("cannot compare the loaded schema with the settings: {e}")];

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use quorumlite::ErrorCode;
-use quorumlite::Node;
 use quorumlite::pages::MAIN;
+use quorumlite::{Database, Node};
 
 use crate::failure::Failure;
 
@@ -18,14 +18,14 @@ pub struct DatabaseArg {
 }
 
 impl DatabaseArg {
-    /// A handle on the chosen database of `node`.
+    /// The chosen database of `node`.
     ///
     /// # Errors
     /// `CONFIG_DATABASE_UNKNOWN`, also if none was chosen and the node has only others than `main`.
-    pub async fn open(&self, node: &Node) -> Result<Node, Failure> {
+    pub async fn open(&self, node: &Node) -> Result<Database, Failure> {
         match &self.name {
             Some(name) => Ok(node.database(name).await?),
-            None => require_main(node).await.map(|()| node.clone()).map_err(Into::into),
+            None => require_main(node).await.map(|()| node.clone().into()).map_err(Into::into),
         }
     }
 }

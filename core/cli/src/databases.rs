@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorumlite::{MigrationProgress, Migrations, Node};
+use quorumlite::{MigrationProgress, MigrationStep, Migrations, Node};
 use serde_json::json;
 
 use crate::connect::NodeConnection;
@@ -69,7 +69,7 @@ pub fn databases(args: DatabasesArgs, json: bool) -> Result<(), Failure> {
 async fn migrate(node: &Node, pattern: &str, folder: PathBuf, json: bool) -> Result<(), Failure> {
     let migrator = node.databases_migrator(pattern, Migrations::Folder(folder));
     let mut last = MigrationProgress::default();
-    while let Some(progress) = migrator.next().await? {
+    while let MigrationStep::Progress(progress) = migrator.next().await? {
         if !json {
             let outcome = if progress.failed > last.failed { " failed" } else { "" };
             print(&format!(

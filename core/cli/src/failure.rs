@@ -78,6 +78,7 @@ impl Failure {
                 "code": error.code().as_str(),
                 "message": error.message(),
                 "retryable": error.retryable(),
+                "maybe_applied": error.maybe_applied(),
             }),
             failure => json!({ "message": failure.to_string() }),
         };

@@ -96,9 +96,8 @@ impl NodeOptions {
             }
             None => config.keep_role(),
         };
-        if let Some(consistency) = self.consistency {
-            config = config.consistency(consistency);
-        }
+        // An operator must be able to look at a node that cannot reach the others.
+        config = config.consistency(self.consistency.unwrap_or(Consistency::Session));
         if let Some(timeout) = self.timeout {
             config = config.timeout(timeout);
         }

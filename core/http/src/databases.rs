@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use quorumlite::pages::{MAIN, names};
-use quorumlite::{Error, ErrorCode, Node};
+use quorumlite::{Database, Error, ErrorCode};
 use serde_json::json;
 
 use crate::error::ApiError;
@@ -46,13 +46,13 @@ pub async fn delete(
     Ok(state.node.drop_database(&name).await?)
 }
 
-/// The handle on the database in the flag `db`. The default is `main`, unless the node has only
+/// The database in the flag `db`. The default is `main`, unless the node has only
 /// other databases: a client that has forgotten the flag must not get an empty one.
-pub async fn choose(state: &AppState, flags: &Flags) -> Result<Node, ApiError> {
+pub async fn choose(state: &AppState, flags: &Flags) -> Result<Database, ApiError> {
     if let Some(name) = flags.get("db") {
         return Ok(state.node.database(name).await?);
     }
-    if state.node.database_name() == MAIN && !state.has_main.load(Relaxed) {
+    if state.node.name() == MAIN && !state.has_main.load(Relaxed) {
         let names = Box::pin(state.node.stored_databases()).await?;
         if names.iter().any(|name| name == MAIN) {
             state.has_main.store(true, Relaxed);
@@ -62,5 +62,5 @@ pub async fn choose(state: &AppState, flags: &Flags) -> Result<Node, ApiError> {
             return Err(Error::new(ErrorCode::ConfigDatabaseUnknown, message).into());
         }
     }
-    Ok(state.node.clone())
+    Ok(state.node.clone().into())
 }

@@ -25,7 +25,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// `timeout` limits the wait for the lock.
 pub(crate) fn transaction_options(timeout: Option<Duration>) -> TransactionOptions {
     TransactionOptions {
-        mode: TransactionMode::Immediate,
+        mode: Some(TransactionMode::Immediate),
         // The holder of the lock sees the newest state at any level.
         consistency: Some(Consistency::Session),
         timeout,
@@ -77,7 +77,7 @@ pub(crate) async fn execute(
     Ok(ExecuteResult { index: node.position(), ..ExecuteResult::default() })
 }
 
-/// See [`Node::execute_each`](crate::Node::execute_each).
+/// See [`Database::execute_each`](crate::Database::execute_each).
 pub(crate) async fn execute_each(
     node: &Backend,
     writes: Vec<(Statement, Option<String>)>,

@@ -1,10 +1,11 @@
-//! The public handles, with one module for each feature. Start with [`node`].
+//! The public handles, with one module for each feature. Start with [`node`] and [`database`].
 //!
 //! A handle runs its SQL on a [`crate::connection`], and reaches its node through a
 //! [`crate::backend`], so it works alike whether this process or another owns the node.
 
 pub(crate) mod backup;
 mod bulk;
+pub(crate) mod database;
 pub mod driver;
 pub(crate) mod feed;
 pub mod http;
@@ -18,5 +19,6 @@ pub(crate) mod replicate;
 pub(crate) mod script;
 pub(crate) mod session;
 pub(crate) mod sql_text;
+pub mod testing;
 pub(crate) mod transaction;
 pub(crate) mod watch;

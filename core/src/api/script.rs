@@ -43,7 +43,7 @@ pub struct ScriptSummary {
     pub commands: u64,
 }
 
-/// See [`Node::execute_script`](crate::Node::execute_script). `text` may be compressed with gzip.
+/// See [`Database::execute_script`](crate::Database::execute_script). `text` may be compressed with gzip.
 pub(crate) fn execute_script(
     node: &Backend,
     text: impl Read + Send + 'static,
@@ -72,11 +72,13 @@ pub(crate) fn execute_script(
         let mut source = Statements::new(AutoDecompress::new(Box::new(text)));
         let mut runner = Runner { timeout, mode, ..Runner::default() };
         loop {
+            let commits = runner.summary.commands;
             let part;
             (part, source) = node
                 .closing()
                 .unless(blocking(move || Ok((read_part(&mut source), source))))
-                .await?;
+                .await
+                .map_err(|error| after_commits(error, commits))?;
             let is_last = part.as_ref().is_ok_and(|(_, is_last)| *is_last);
             let run = move |state: &mut State, limits: &Limits| match part
                 .and_then(|(statements, _)| runner.run_part(state, statements, is_last, limits))
@@ -84,7 +86,7 @@ pub(crate) fn execute_script(
                 Ok(()) => Ok(runner),
                 Err(error) => Err(runner.fail(state, error)),
             };
-            runner = connection.call(run).await?;
+            runner = connection.call(run).await.map_err(|error| after_commits(error, commits))?;
             if is_last {
                 return Ok(runner.summary);
             }
@@ -254,7 +256,15 @@ impl Runner {
         _ = state.roll_back();
         match self.summary.commands {
             0 => error,
-            _ => error.keep_reason().with_advice("the transactions before it are applied"),
+            _ => {
+                let error = error.keep_reason().after_changes();
+                error.with_advice("the transactions before it are applied")
+            }
         }
     }
+}
+
+/// The error of a script that has committed `commits` transactions.
+fn after_commits(error: Error, commits: u64) -> Error {
+    if commits > 0 { error.after_changes() } else { error }
 }

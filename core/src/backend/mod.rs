@@ -2,6 +2,7 @@
 //! which may be in another one.
 
 mod reads;
+pub(crate) mod statement_hook;
 mod writes;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use quorumlite_system::Fence;
 use quorumlite_vfs::Options;
 use tokio_util::task::TaskTracker;
 
+use self::statement_hook::StatementHook;
 use crate::ipc::client::RemoteNode;
 use crate::local::LocalNode;
 use crate::local::write_queue::WriteQueues;
@@ -56,10 +58,12 @@ pub(crate) struct Sql {
     pub(crate) has_token: bool,
     /// Whether the handle was opened with a timeout, which then also applies to drivers.
     pub(crate) has_timeout: bool,
-    /// The level in the handle's URL, which also applies to drivers.
-    pub(crate) url_consistency: Option<Consistency>,
+    /// The level that the handle was opened with, if any.
+    pub(crate) consistency: Option<Consistency>,
     /// Its transactions may create the database.
     pub(crate) creates_database: bool,
+    /// All databases of the handle share it.
+    pub(crate) hook: Arc<StatementHook>,
 }
 
 /// Evaluates the same expression for both variants.
@@ -121,6 +125,12 @@ impl Backend {
             Route::Local(node) => node.is_dial_out(),
             Route::Remote(node) => node.last_link().owner().is_dial_out,
         }
+    }
+
+    /// Whether both handles use one database of one node, and so share its write lock.
+    pub(crate) fn has_same_database(&self, other: &Backend) -> bool {
+        self.sql.database == other.sql.database
+            && self.sql.pool.mount().dir() == other.sql.pool.mount().dir()
     }
 
     /// The IDs of the node and of its cluster.
@@ -185,8 +195,14 @@ impl Backend {
         both!(self, node => node.queue())
     }
 
-    fn consistency(&self) -> Consistency {
-        both!(self, node => node.consistency())
+    /// The level of reads that specify none, also those of drivers. Programs written for SQLite
+    /// expect to see every acknowledged write, but a dial-out replica must read without a network.
+    pub(crate) fn consistency(&self) -> Consistency {
+        match self.sql.consistency.or(self.sql.pool.mount().environment().consistency) {
+            Some(level) => level,
+            None if self.is_dial_out() => Consistency::Session,
+            None => Consistency::Acknowledged,
+        }
     }
 
     fn shared(&self) -> MemoryGuard {
@@ -220,8 +236,9 @@ impl Sql {
             fence: None,
             has_token,
             has_timeout: false,
-            url_consistency: None,
+            consistency: None,
             creates_database: false,
+            hook: Arc::default(),
         })
     }
 }

@@ -121,7 +121,7 @@ impl Backend {
         self.catch_up(&ReadOptions { consistency, ..ReadOptions::default() }, 0).await
     }
 
-    /// See [`Node::query_with`](crate::Node::query_with).
+    /// See [`Database::query_with`](crate::Database::query_with).
     pub(crate) fn query_with(
         &self,
         statement: Statement,
@@ -171,7 +171,7 @@ impl Backend {
         }
     }
 
-    /// See [`Node::try_query_blocking`](crate::Node::try_query_blocking).
+    /// See [`Database::try_query_blocking`](crate::Database::try_query_blocking).
     pub(crate) fn try_query(
         &self,
         statement: &Statement,

@@ -39,6 +39,8 @@ impl State {
             _ if has_lock => self.commit_pages(),
             _ => self.end_locally().map(|index| index.max(self.node.position())),
         };
+        let committed = committed
+            .map_err(|error| if error.maybe_applied() { error.after_changes() } else { error });
         _ = self.roll_back();
         let index =
             committed.as_ref().map_or_else(|error| error.index().unwrap_or(0), |index| *index);

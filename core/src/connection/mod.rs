@@ -120,7 +120,9 @@ impl SharedConnection {
                 && state.transaction().is_none()
                 && limits.cancel.ended()
             {
-                state.failure = limits.cancel.reason();
+                // A commit with an unknown outcome must not be reported as rolled back.
+                let unknown = result.as_ref().err().filter(|error| error.maybe_applied());
+                state.failure = unknown.cloned().or_else(|| limits.cancel.reason());
             }
             inner.end_call(&mut state);
             drop(in_flight);

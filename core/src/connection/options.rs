@@ -11,13 +11,13 @@ use quorumlite_base::consistency::Consistency;
 pub enum TransactionMode {
     /// Blocks no other writer. The commit fails if a concurrent write changed what it read. A
     /// transaction that grows beyond 16 MiB or 100,000 statements takes the write lock.
-    #[default]
     Optimistic,
     /// Like SQLite's BEGIN: the first write waits for the cluster's write lock. It fails with
     /// a conflict if a concurrent write has changed what the transaction read until then.
     Deferred,
     /// Like BEGIN IMMEDIATE: the first statement waits for the write lock, so that no other write
-    /// can conflict. Use it if conflicts are likely or costly.
+    /// can conflict.
+    #[default]
     Immediate,
 }
 
@@ -32,16 +32,17 @@ quorumlite_base::enum_names!(TransactionMode, ConfigInvalid, "transaction mode" 
 pub struct TransactionOptions {
     /// The maximum number of retries after a conflict; 10 by default.
     ///
-    /// [`Node::begin`](crate::Node::begin) ignores it.
+    /// [`Database::begin`](crate::Database::begin) ignores it.
     pub retries: u32,
-    /// Allows only reads, all from one snapshot.
+    /// Allows only reads, all from one snapshot. Such a transaction never takes the write lock.
     pub read_only: bool,
     /// How fresh the snapshot must be; by default the node's level. A transaction that writes is
     /// validated against the newest state regardless.
     pub consistency: Option<Consistency>,
-    /// When to take the write lock; [`TransactionMode::Optimistic`] by default. A retry after two
-    /// conflicts uses [`TransactionMode::Immediate`].
-    pub mode: TransactionMode,
+    /// When to take the write lock. The default is [`TransactionMode::Immediate`], or
+    /// [`TransactionMode::Optimistic`] on a dial-out replica. A retry after two conflicts always
+    /// takes the lock at once.
+    pub mode: Option<TransactionMode>,
     /// The deadline of each call.
     pub timeout: Option<Duration>,
     /// The longest pause between statements before the transaction can lose its snapshot or the
@@ -63,7 +64,7 @@ impl Default for TransactionOptions {
     fn default() -> Self {
         TransactionOptions {
             retries: 10,
-            mode: TransactionMode::Optimistic,
+            mode: None,
             read_only: false,
             consistency: None,
             timeout: None,

@@ -13,7 +13,7 @@ use quorumlite_base::statement::Rows;
 use quorumlite_base::value::Value;
 use tokio::sync::Mutex;
 
-/// The result of [`Node::query_stream`](crate::Node::query_stream); also a [`Stream`] of batches.
+/// The result of [`Database::query_stream`](crate::Database::query_stream); also a [`Stream`] of batches.
 /// Concurrent callers get different rows. Dropping it or calling [`RowStream::close`] ends the
 /// read.
 pub struct RowStream {

@@ -79,6 +79,7 @@ pub(crate) struct Open {
 #[derive(Clone, Default)]
 pub(crate) struct Status {
     pub(crate) in_transaction: bool,
+    pub(crate) has_write_lock: bool,
     pub(crate) failure: Option<Error>,
     /// The log index of the last commit.
     pub(crate) committed: Option<u64>,
@@ -175,10 +176,11 @@ impl State {
         Some((open.cancel.clone(), ended))
     }
 
-    pub(super) fn status(&self) -> Status {
+    pub(super) fn status(&mut self) -> Status {
         let in_transaction = self.open.is_some() || self.failure.is_some();
         let failure = self.failure.clone();
-        Status { in_transaction, failure, ..self.status.clone() }
+        let has_write_lock = self.has_lock();
+        Status { in_transaction, has_write_lock, failure, ..self.status.clone() }
     }
 
     /// Gives the connection up, which rolls back. This does not block.
@@ -242,7 +244,7 @@ impl State {
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
         let result = env::park_until(self.node.runtime().spawn(work), None, || false);
-        result.ok().and_then(Result::ok).unwrap_or_else(|| Err(Error::closed()))
+        result.ok().and_then(Result::ok).unwrap_or_else(|| Err(Error::interrupted()))
     }
 
     /// Waits until the files have what a snapshot at `consistency`, or the usual level, must

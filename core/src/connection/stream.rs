@@ -17,7 +17,7 @@ use crate::options::ReadOptions;
 /// See [`ReadOptions::idle_timeout`].
 pub(crate) const STREAM_IDLE: Duration = Duration::from_secs(300);
 
-/// See [`Node::query_stream`](crate::Node::query_stream), and [`TransactionOptions::long_running`].
+/// See [`Database::query_stream`](crate::Database::query_stream), and [`TransactionOptions::long_running`].
 pub(crate) fn query_stream(
     node: &Backend,
     statement: Statement,

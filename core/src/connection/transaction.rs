@@ -165,13 +165,25 @@ impl State {
         result
     }
 
+    /// The mode of the one transaction of a handle that is no session.
+    pub(super) fn mode(&self) -> TransactionMode {
+        match self.options.mode {
+            Some(mode) => mode,
+            // A device's slow or lost connection must not keep the members from writing.
+            None if self.options.read_only || self.node.is_dial_out() => {
+                TransactionMode::Optimistic
+            }
+            None => TransactionMode::Immediate,
+        }
+    }
+
     /// Begins the one transaction of a handle that is no session, unless it is open or has ended.
     pub(crate) fn enter(&mut self, limits: &Limits) -> Result<()> {
         self.check()?;
         if self.open.is_some() {
             Ok(())
         } else {
-            self.begin(self.options.mode, limits).inspect_err(|error| self.abort(error.clone()))
+            self.begin(self.mode(), limits).inspect_err(|error| self.abort(error.clone()))
         }
     }
 }

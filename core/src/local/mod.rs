@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Error, Result};
@@ -59,14 +58,13 @@ struct Handle {
 #[derive(Clone, Copy)]
 struct Defaults {
     timeout: Duration,
-    consistency: Consistency,
     settings: ConnectionSettings,
 }
 
 impl Defaults {
     fn of(config: &Config) -> Defaults {
         let settings = config.settings();
-        Defaults { timeout: config.timeout, consistency: config.consistency, settings }
+        Defaults { timeout: config.timeout, settings }
     }
 }
 
@@ -167,11 +165,6 @@ impl LocalNode {
 
     pub(crate) fn timeout(&self, timeout: Option<Duration>) -> Duration {
         timeout.unwrap_or(self.handle.defaults.timeout).min(FOREVER)
-    }
-
-    /// The default consistency level.
-    pub(crate) fn consistency(&self) -> Consistency {
-        self.handle.defaults.consistency
     }
 
     /// Makes later reads at `session` include the log index `index`.

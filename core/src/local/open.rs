@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::temporary_folder::Claim;
@@ -53,7 +52,6 @@ impl LocalNode {
     pub(crate) async fn for_client(
         &self,
         timeout: Duration,
-        consistency: Consistency,
         keeps_open: bool,
     ) -> Result<LocalNode> {
         self.core()?;
@@ -71,7 +69,7 @@ impl LocalNode {
             core.clone(),
             slot.clone(),
             None,
-            Defaults { timeout, consistency, settings: Default::default() },
+            Defaults { timeout, settings: Default::default() },
             is_weak,
         ))
     }

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use quorumlite_base::boxed::Boxed;
 use quorumlite_base::env;
 use quorumlite_base::env::FOREVER;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::{MAX_GROUP_BYTES, MAX_GROUP_WRITES, Write};
@@ -45,7 +45,7 @@ pub(crate) trait GroupSender: Send + Sync + 'static {
     ) -> Boxed<'a, Vec<CommandResult>>;
 }
 
-/// A write accepted by [`Node::enqueue`](crate::Node::enqueue). Dropping this does not cancel the
+/// A write accepted by [`Database::enqueue`](crate::Database::enqueue). Dropping this does not cancel the
 /// write.
 #[derive(Clone)]
 pub struct QueuedWrite {
@@ -57,7 +57,7 @@ impl QueuedWrite {
     /// be called repeatedly.
     ///
     /// # Errors
-    /// As [`Node::execute`](crate::Node::execute), but the write is retried without a timeout.
+    /// As [`Database::execute`](crate::Database::execute), but the write is retried without a timeout.
     /// `Closed` or `STOPPED_MAYBE_APPLIED` if the node closes or stops first.
     pub async fn wait(&self) -> Result<ExecuteResult> {
         match self.outcome.clone().wait_for(Option::is_some).await {
@@ -207,7 +207,8 @@ impl WriteQueue {
             Err(_) => Err(Error::new(
                 ErrorCode::Timeout,
                 "timed out waiting for the enqueued writes; they remain queued: call flush again",
-            )),
+            )
+            .with_effect(Effect::Unknown)),
         }
     }
 }
@@ -429,4 +430,5 @@ fn lost(unsent: usize, sent: usize) -> Error {
              not sent, and {sent} were in flight and may be applied"
         ),
     )
+    .with_effect(Effect::Unknown)
 }

@@ -77,17 +77,17 @@ impl Node {
 async fn open_database(config: Config, abandoned: CancellationToken) -> Result<Node> {
     let name = config.database.clone();
     let has_timeout = config.has_timeout;
-    let url_consistency = config.has_url_consistency.then_some(config.consistency);
+    let consistency = config.consistency;
     let node = boxed(open(config, abandoned)).await?;
-    let node = Node::on(node.backend.with(|sql| {
+    let node = Node::on(node.backend.clone().with(|sql| {
         sql.has_timeout = has_timeout;
-        sql.url_consistency = url_consistency;
+        sql.consistency = consistency;
     }));
     let Some(name) = name else { return Ok(node) };
     if let Err(error) = node.check_exists(&name).await {
         return node.close().await.and(Err(error));
     }
-    Ok(Node::on(node.backend.with(|sql| sql.database = name.into())))
+    Ok(node.sibling(&name).node())
 }
 
 async fn open(config: Config, abandoned: CancellationToken) -> Result<Node> {

@@ -124,8 +124,7 @@ impl Server {
             return Err(Error::new(ErrorCode::AttachFailed, message).with_retryable(false));
         }
         let timeout = from_micros(hello.timeout_us).min(FOREVER);
-        let consistency = hello.consistency.parse()?;
-        self.node.for_client(timeout, consistency, hello.keeps_open).await
+        self.node.for_client(timeout, hello.keeps_open).await
     }
 }
 

@@ -274,7 +274,8 @@ async fn the_write_lock_passes_on_before_a_commit_is_applied() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let options = TransactionOptions { mode: TransactionMode::Immediate, ..Default::default() };
+    let options =
+        TransactionOptions { mode: Some(TransactionMode::Immediate), ..Default::default() };
     let [first, second] = [(); 2].map(|()| node.begin(options.clone()).unwrap());
     first.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     let paused = node.core_for_test().consensus.system_database().pause_apply();

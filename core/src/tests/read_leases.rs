@@ -141,7 +141,8 @@ async fn a_repeated_key_waits_as_long_as_its_first_write() {
                 return node.execute_with(INSERT.into(), options).await.map(drop);
             }
             let mode = TransactionMode::Optimistic;
-            let transaction = node.begin(TransactionOptions { key, mode, ..Default::default() })?;
+            let transaction =
+                node.begin(TransactionOptions { key, mode: Some(mode), ..Default::default() })?;
             transaction.execute(INSERT, ()).await?;
             transaction.commit().await.map(drop)
         };

@@ -130,7 +130,7 @@ async fn call(
             3 => TransactionMode::Immediate,
             _ => TransactionMode::Optimistic,
         };
-        let options = TransactionOptions { mode, ..TransactionOptions::default() };
+        let options = TransactionOptions { mode: Some(mode), ..TransactionOptions::default() };
         let transaction = node.begin(options).expect("the node is open");
         let name = format!("{caller}.{number}");
         let mut work = Work {

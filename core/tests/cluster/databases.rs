@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumlite::{Consistency, FeedOptions, Migration, Migrations, Node, WriteOptions};
+use quorumlite::{Consistency, Database, FeedOptions, Migration, Migrations, Node, WriteOptions};
 
 use crate::support::files::{contents, flip_bit};
 use crate::support::sessions::{assert_waits, connect, run};
@@ -13,7 +13,7 @@ fn migrations(count: usize) -> Vec<Migration> {
     all.take(count).map(|(sql, version)| Migration::sql(version, "step", sql)).collect()
 }
 
-async fn create(node: &Node, name: &str) -> Node {
+async fn create(node: &Node, name: &str) -> Database {
     node.create_database(name, Some(migrations(1).into())).await.unwrap()
 }
 
@@ -56,7 +56,7 @@ async fn a_wrong_name_or_migration_creates_nothing() {
 async fn keys_and_feeds_belong_to_one_database_and_end_with_it() {
     let mut cluster = Cluster::start().await;
     let node = cluster.nodes[1].clone();
-    let write = async |database: &Node| {
+    let write = async |database: &Database| {
         let options = WriteOptions { key: Some("first".into()), ..Default::default() };
         database.execute_with("INSERT INTO t VALUES (1)".into(), options).await
     };

@@ -97,8 +97,11 @@ async fn a_pending_row_in_the_cache_is_not_taken_for_saved() {
 async fn a_replaced_leader_does_not_confirm_its_old_value() {
     let cluster = start().await;
     let timeout = Some(Duration::from_secs(2));
-    let options =
-        TransactionOptions { mode: TransactionMode::Immediate, timeout, ..Default::default() };
+    let options = TransactionOptions {
+        mode: Some(TransactionMode::Immediate),
+        timeout,
+        ..Default::default()
+    };
     let transaction = cluster.nodes[0].begin(options).unwrap();
     transaction.query("SELECT 1", ()).await.unwrap();
     cluster.replace_leader().await;
@@ -130,7 +133,8 @@ async fn a_replaced_leader_does_not_confirm_its_old_schema() {
         assert_eq!(error.effect(), Effect::None, "{error}");
 
         let mode = TransactionMode::Optimistic;
-        let options = TransactionOptions { mode, timeout: Some(SHORT), ..Default::default() };
+        let options =
+            TransactionOptions { mode: Some(mode), timeout: Some(SHORT), ..Default::default() };
         let transaction = cluster.nodes[0].begin(options).unwrap();
         transaction.execute(sql, ()).await.unwrap();
         transaction.commit().await.expect_err(sql);

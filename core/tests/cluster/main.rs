@@ -3,6 +3,7 @@
 mod clocks;
 mod damage;
 mod databases;
+mod defaults;
 mod empty_commits;
 mod exactly_once;
 mod failure_timeout;

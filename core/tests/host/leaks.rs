@@ -181,7 +181,8 @@ async fn abandoned_transactions_leave_nothing_behind() {
                 _ => TransactionMode::Optimistic,
             };
             callers.spawn(async move {
-                let options = TransactionOptions { mode, ..TransactionOptions::default() };
+                let options =
+                    TransactionOptions { mode: Some(mode), ..TransactionOptions::default() };
                 let transaction = node.begin(options).expect("the node is open");
                 for statement in 0..10 {
                     // An idle transaction may lose its snapshot to others.

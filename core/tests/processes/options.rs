@@ -22,8 +22,9 @@ async fn a_url_names_the_directory_and_the_database() {
     ann.execute("CREATE TABLE note(text)", ()).await.unwrap();
     node.database("ann").await.unwrap().query("SELECT * FROM note", ()).await.unwrap();
     node.query("SELECT * FROM note", ()).await.unwrap_err();
-    assert_eq!(driver::default_consistency(&ann), Consistency::None);
-    assert_eq!(driver::default_consistency(&node), Consistency::Acknowledged);
+    let pragma = |node: &Node| driver::file(node, None, None).unwrap().pragma;
+    assert!(pragma(&ann).contains(Consistency::None.as_str()));
+    assert!(pragma(&node).contains(Consistency::Acknowledged.as_str()));
     ann.close().await.unwrap();
     node.close().await.unwrap();
 }

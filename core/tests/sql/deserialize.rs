@@ -78,3 +78,29 @@ async fn an_error_names_the_column() {
         assert!(error.message().contains(text), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn times_ids_and_vectors_come_back_as_they_were_bound() {
+    use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Photo {
+        id: uuid::Uuid,
+        taken: SystemTime,
+        embedding: Vec<f32>,
+    }
+
+    let node = quorumlite::Node::open(quorumlite::Config::new(":memory:")).await.unwrap();
+    let id = uuid::Uuid::from_u128(0xfeed);
+    let taken = UNIX_EPOCH + Duration::new(1_800_000_000, 123_456_789);
+    let photo = Photo { id, taken, embedding: vec![0.5, -1.0] };
+    let sql = "SELECT ? AS id, ? AS taken, ? AS embedding";
+    let found = node.query_one(sql, quorumlite::params![id, taken, photo.embedding.clone()]).await;
+    assert_eq!(found.unwrap(), Some(photo));
+
+    let with_offset = node.query_value("SELECT '1970-01-01T01:00:01+01:00'", ()).await.unwrap();
+    assert_eq!(with_offset, Some(UNIX_EPOCH + Duration::from_secs(1)));
+    let incomplete = node.query_value::<Vec<f32>>("SELECT x'000000'", ()).await.unwrap_err();
+    assert_eq!(incomplete.code().as_str(), "SQLITE_MISMATCH");
+    node.close().await.unwrap();
+}

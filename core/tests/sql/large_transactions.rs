@@ -92,7 +92,8 @@ async fn a_transaction_with_spilled_pages_and_chunks_survives_a_restart() {
     insert_mebibytes(&session, 3).await;
     run(&session, "COMMIT").await;
     node.close().await.unwrap();
-    assert_intact(&connect(&open(&dir).await).await, 2503).await;
+    let reopened = open(&dir).await;
+    assert_intact(&connect(&reopened).await, 2503).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

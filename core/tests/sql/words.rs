@@ -51,7 +51,7 @@ async fn a_failed_statement_keeps_the_rows_that_sqlite_keeps() {
             [TransactionMode::Optimistic, TransactionMode::Deferred, TransactionMode::Immediate]
         {
             let case = format!("{mode:?}: {schema}: {sql}");
-            let options = TransactionOptions { mode, ..TransactionOptions::default() };
+            let options = TransactionOptions { mode: Some(mode), ..TransactionOptions::default() };
             let transaction = node.begin(options).unwrap();
             let error = transaction.execute(sql, ()).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Constraint, "{case}");

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use quorumlite::pages::{Places, set_places};
 use quorumlite::{
-    BackupOptions, Backups, FeedOptions, LoadOptions, LockOptions, Node, Restore, Rights, Role,
-    Value, WriteOptions, params,
+    BackupOptions, Backups, Database, FeedOptions, LoadOptions, LockOptions, Node, Restore, Rights,
+    Role, Value, WriteOptions, params,
 };
 use tempfile::TempDir;
 
@@ -41,13 +41,13 @@ fn copy_of(folder: &Path) -> TempDir {
     copy
 }
 
-async fn values(node: &Node) -> String {
+async fn values(node: &Database) -> String {
     let sql = "SELECT group_concat(id || '=' || quote(v), ' ' ORDER BY id) FROM t";
     node.query(sql, ()).await.unwrap().values()[0][0].as_str().unwrap().to_owned()
 }
 
 /// Inserts a row only if the node does not know the idempotency key.
-async fn insert_once(node: &Node) {
+async fn insert_once(node: &Database) {
     let options = WriteOptions { key: Some("once".into()), ..Default::default() };
     node.execute_with("INSERT INTO t(v) VALUES ('once')".into(), options).await.unwrap();
 }
@@ -78,7 +78,7 @@ async fn open_member(dir: &Path, address: &str) -> Node {
 }
 
 /// Returns the device, and a handle on the one database that its token allows.
-async fn open_device(dir: &Path, address: &str) -> (Node, Node) {
+async fn open_device(dir: &Path, address: &str) -> (Node, Database) {
     let token = fs::read_to_string(dir.join("token")).unwrap();
     let config = patient(dir.join("device")).role(Role::Learner).join([address]).token(token);
     let device = Node::open(config.max_log_bytes(1 << 20)).await.unwrap();
@@ -234,7 +234,7 @@ async fn write_member_and_device(dir: &Path) {
     let lock = member.lock("job", LockOptions::default()).await.unwrap();
     run(&notes, &format!("INSERT INTO note VALUES ('online', {})", lock.token())).await;
     lock.release().await.unwrap();
-    let token = notes.issue_token("phone", Rights::Write, None, None).await.unwrap();
+    let token = notes.node().issue_token("phone", Rights::Write, None, None).await.unwrap();
     fs::write(dir.join("token"), token).unwrap();
 
     let (device, notes) = open_device(dir, address).await;

@@ -30,7 +30,7 @@ pub async fn open(dir: &Path, backups: Backups) -> Node {
     Node::open(patient(dir.join("node")).backups(backups)).await.expect("it opens")
 }
 
-pub async fn run(node: &Node, sql: &str) {
+pub async fn run(node: &quorumlite::Database, sql: &str) {
     node.execute(sql, ()).await.unwrap_or_else(|e| panic!("{sql}: {e}"));
 }
 

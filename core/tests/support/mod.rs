@@ -24,7 +24,10 @@ use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use quorumlite::{Config, ContentHash, Node, ReadOptions, Result, Rows, Statement};
+use quorumlite::{
+    Config, ContentHash, Database, Node, ReadOptions, Result, Rows, Statement, TransactionMode,
+    TransactionOptions,
+};
 pub use quorumlite_base::testing::free_address;
 
 /// No wait in a test takes longer than this.
@@ -162,9 +165,18 @@ pub async fn equal_content(nodes: &[&Node]) -> ContentHash {
     .await
 }
 
-pub async fn query(node: &Node, sql: &str, consistency: quorumlite::Consistency) -> Result<Rows> {
+pub async fn query(
+    node: &Database,
+    sql: &str,
+    consistency: quorumlite::Consistency,
+) -> Result<Rows> {
     let options = ReadOptions { consistency: Some(consistency), ..Default::default() };
     node.query_with(Statement::from(sql), options).await
+}
+
+/// The options of a transaction that blocks no other writer.
+pub fn optimistic() -> TransactionOptions {
+    TransactionOptions { mode: Some(TransactionMode::Optimistic), ..Default::default() }
 }
 
 /// The one integer that a query gives.

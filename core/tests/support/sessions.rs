@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use quorumlite::{Error, Node, Session, SessionOptions, params};
+use quorumlite::{Database, Error, Node, Session, SessionOptions, params};
 use tokio::task::JoinHandle;
 
 use super::{TEST_TIMEOUT, integer};
 
 /// A session that waits up to [`TEST_TIMEOUT`] for the write lock.
-pub async fn connect(node: &Node) -> Session {
+pub async fn connect(node: &Database) -> Session {
     connect_with(node, SessionOptions::default()).await
 }
 
-pub async fn connect_with(node: &Node, options: SessionOptions) -> Session {
+pub async fn connect_with(node: &Database, options: SessionOptions) -> Session {
     let session = node.session(options).expect("a session");
     run(&session, &format!("PRAGMA busy_timeout = {}", TEST_TIMEOUT.as_millis())).await;
     session

@@ -10,7 +10,7 @@ await node.execute("CREATE TABLE IF NOT EXISTS note(id INTEGER PRIMARY KEY, text
 
 async function handle(request) {
   if (request.method !== "POST") {
-    return node.query("SELECT * FROM note", [], { consistency: "acknowledged" });
+    return node.query("SELECT * FROM note");
   }
   const note = await text(request);
   const { rows } = await node.execute("INSERT INTO note(text) VALUES (?) RETURNING id", [note]);

@@ -29,6 +29,8 @@ class Rows(Sequence[Row]):
     @property
     def declared_types(self) -> tuple[str | None, ...]:
         """Each column's type in CREATE TABLE; ``None`` for an expression, or if unknown."""
+    def as_type(self, row_type: type[_T], /) -> list[_T]:
+        """Convert each row, as ``Row.as_type`` does."""
     def __len__(self) -> int: ...
     @overload
     def __getitem__(self, index: int, /) -> Row: ...
@@ -63,6 +65,15 @@ class Row(Sequence[Any]):
 
     def keys(self) -> tuple[str, ...]:
         """Return the column names, in order."""
+    def as_type(self, row_type: type[_T], /) -> _T:
+        """Convert the row to a dataclass, named tuple, pydantic model or similar class.
+
+        Each field takes the column of its name, in the form that its annotation asks for. Other
+        columns are ignored. See docs/types.md.
+
+        Raises:
+            DataError: A column is missing, or its value does not fit (``SQLITE_MISMATCH``).
+        """
     def __len__(self) -> int: ...
     @overload
     def __getitem__(self, index: int | str, /) -> Any: ...

@@ -53,7 +53,7 @@ async def write_backup(
     options: Mapping[str, object],
     progress: Callable[[BackupProgress], object] | None,
 ) -> BackupSummary:
-    """Implement ``AsyncNode.backup``."""
+    """Implement ``AsyncDatabase.backup``."""
     file = _file_object(target, "write")
     backup = node.backup(target if file is None else None, options)
     try:
@@ -76,7 +76,7 @@ def _loaded(fields: dict[str, Any]) -> BackupSummary:
 
 
 async def load_backup(node: NativeNode, source: object) -> BackupSummary:
-    """Implement ``AsyncNode.load``."""
+    """Implement ``AsyncDatabase.load``."""
     file = _file_object(source, "read")
     if file is None:
         return _loaded(await run(node.load, source))

@@ -105,7 +105,7 @@ class AsyncFeed(Handle[NativeFeed]):
 
 
 class AsyncFeedMethods(Handle[NativeNode]):
-    """The methods of ``AsyncNode`` for change feeds."""
+    """The methods of ``AsyncDatabase`` for change feeds."""
 
     __slots__ = ()
 

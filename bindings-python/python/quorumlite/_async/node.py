@@ -3,380 +3,134 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, TypeVar
+from collections.abc import AsyncIterator, Callable
+from typing import TYPE_CHECKING
 
 from .. import _generated as core
 from .. import _quorumlite
-from .._errors import ClosedError, ConflictError
+from .._errors import ClosedError
 from .._fastapi import register_rows
-from .._generated import BackupProgress, BackupSummary, LockHolder, ScriptSummary
-from .._migrations import MigrationReport, Migrations, start_migrator
-from .._quorumlite import NativeNode, Result, Rows
-from .._request import Request, WatchRequest
-from .._tasks import IS_ASYNC, MaybeAwaitable, run
-from .._types import Params, Path, Statement
-from .backup import load_backup, write_backup
+from .._generated import LockHolder, MigrationProgress
+from .._migrations import Migrations, native_migrations
+from .._quorumlite import NativeNode
+from .._request import Request
+from .._tasks import run
+from .._tracing import Hook, StatementEvent, Tracer
 from .cluster import AsyncClusterMethods
-from .databases import AsyncDatabaseMethods
-from .feed import AsyncFeedMethods
+from .database import AsyncDatabase
 from .lock import AsyncLock
-from .outbox import AsyncOutbox
-from .queue import AsyncQueuedWrite
-from .session import AsyncSession
-from .streams import AsyncRowStream, AsyncWatch
-from .transaction import AsyncTransaction
-from .verbs import AsyncVerbs
+from .migrations import run_migrator
+from .verbs import AsyncNodeVerbs
 
 if TYPE_CHECKING:
-    from _typeshed import SupportsRead, SupportsWrite
-    from typing_extensions import Self, Unpack
-
-_T = TypeVar("_T")
+    from typing_extensions import Self
 
 
-@core.document_options
-class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, AsyncVerbs):
+class AsyncNode(AsyncDatabase, AsyncClusterMethods, AsyncNodeVerbs):
     """A cluster member or standalone database in this process, created by ``open``.
 
-    Any number of threads and tasks may share a node. Calls release the GIL while they wait.
+    It has the calls that concern the cluster. It is also the ``AsyncDatabase`` that it was opened
+    with, which is ``main`` by default, and the notes on that class apply to all its calls.
     ``async with`` closes the node at the end of the block.
-
-    A write that is cancelled, is interrupted by Ctrl-C or times out **may still be applied**. A
-    read stops. Timeouts default to the one given to ``open``, unless stated otherwise. Any call
-    that needs the cluster may raise ``UnavailableError`` or ``TimeoutError``.
-
-    After ``close``, calls raise ``ClosedError``. In a child of ``os.fork()`` they raise
-    ``InterfaceError``: open the directory again in the child.
-
-    The examples assume a table ``person(id, name)`` with the row ``(1, 'ann')``, and a table
-    ``account(id, balance)`` with the row ``(1, 100)``.
     """
 
-    __slots__ = ("__weakref__",)
+    __slots__ = ("_dir",)
     _CREATED_BY = "await quorumlite.aio.open(dir, ...)"
+
+    _dir: str
 
     @classmethod
     def _of(cls, native: NativeNode, dir: str) -> Self:
         node = cls._wrap(native)
+        node._tracer = Tracer(Hook(), native.name)
         # The options of a URL may include the secret.
         node._dir = dir.partition("?")[0] if dir.startswith("quorumlite:") else dir
         register_rows()
         return node
 
-    async def execute(
-        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
-    ) -> Result:
-        """Run one write on the cluster and wait until it is committed.
+    async def database(self, name: str) -> AsyncDatabase:
+        """Return the database ``name``, which works until the node closes. See docs/databases.md.
 
-        Any node accepts writes. A write is retried across leader changes and applied at most once.
+        Raises:
+            ConfigError: There is no such database (``CONFIG_DATABASE_UNKNOWN``).
+
+        Examples:
+            >>> _ = await node.create_database("users/ann")
+            >>> ann = await node.database("users/ann")
+            >>> _ = await ann.execute("CREATE TABLE note(text TEXT)")
+            >>> await node.databases()
+            ['main', 'users/ann']
+        """
+        native = await run(_quorumlite.open_database, self._native, name)
+        database = AsyncDatabase._wrap(native, self)
+        database._tracer = Tracer(self._tracer.hook, name)
+        return database
+
+    async def create_database(self, name: str, migrations: Migrations = ()) -> AsyncDatabase:
+        """Create a database on all nodes, and return it.
 
         Args:
-            sql: Exactly one SQL statement.
-            params: A sequence for ``?``, or a mapping for ``:name``.
-
-        Returns:
-            ``rows_affected``, ``last_insert_rowid``, the log ``index`` and, for a RETURNING clause,
-            ``rows``.
+            name: 1 to 200 bytes that would be a valid relative path, such as ``users/ann``.
+            migrations: As for ``migrate``. They run in the transaction that creates it.
 
         Raises:
-            ProgrammingError: The SQL or its parameters are invalid.
-            IntegrityError: The data violates a constraint.
-            ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
-            BusyError: A transaction held the write lock too long, or the statement exceeds 16 MiB.
-            UnavailableError: There is no leader or no quorum.
-            TimeoutError: The deadline passed. The error code says whether the write may still be
-                applied. Retrying with the same ``key`` is safe.
-            ConfigError: The key belongs to another write (``CONFIG_KEY_REUSED``).
-
-        Examples:
-            >>> result = await node.execute("INSERT INTO person(name) VALUES (?)", ["bob"])
-            >>> result.rows_affected, result.last_insert_rowid
-            (1, 2)
+            ConfigError: It exists (``CONFIG_EXISTS``), or the name is invalid
+                (``CONFIG_INVALID``).
+            Error: A migration fails. Nothing is created.
         """
-        return await run(self._native.execute, sql, params, options)
+        folder, each, functions = native_migrations(migrations)
+        migrator = _quorumlite.database_creator(self._native, name, folder, each)
+        await run_migrator(migrator, functions, self._tracer)
+        return await self.database(name)
 
-    async def execute_batch(
-        self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
-    ) -> list[Result]:
-        """Run several statements as one atomic write, and return one result for each.
-
-        Each statement is ``"sql"`` or ``("sql", params)``.
-
-        Raises:
-            Error: As for ``execute``. The message names the statement that failed.
-
-        Examples:
-            >>> insert = "INSERT INTO person(name) VALUES (?)"
-            >>> results = await node.execute_batch([(insert, ["bob"]), (insert, ["eve"])])
-            >>> [result.last_insert_rowid for result in results]
-            [2, 3]
-        """
-        return await run(self._native.execute_batch, statements, options)
-
-    async def enqueue(
-        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
-    ) -> AsyncQueuedWrite:
-        """Queue a write and return without waiting for its commit.
-
-        Queued writes are sent in groups but succeed or fail independently. Each is retried until it
-        is applied, exactly once and in call order. Use ``wait()`` on the returned object for the
-        result; otherwise a failure is only logged.
-
-        The queue is in memory, so unsent writes are lost if the process dies. ``close`` drains it
-        for up to 5 seconds. When it is full, this call waits up to ``timeout`` seconds for space.
-
-        Raises:
-            BusyError: The queue stayed full (16,384 writes or 16 MiB) until the timeout. The write
-                was not queued.
-
-        Examples:
-            >>> for name in ["bob", "eve"]:
-            ...     write = await node.enqueue("INSERT INTO person(name) VALUES (?)", [name])
-            >>> await node.flush()
-            >>> write.done
-            True
-        """
-        return AsyncQueuedWrite._wrap(await run(self._native.enqueue, sql, params, options))
-
-    @property
-    def outbox(self) -> AsyncOutbox:
-        """The durable outbox of this node's directory, for writes that must work offline."""
-        return AsyncOutbox._wrap(self._native, self)
-
-    async def query(
-        self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]
-    ) -> Rows:
-        """Run a query and return all its rows.
-
-        Args:
-            sql: Exactly one SQL statement that does not write.
-            params: A sequence for ``?``, or a mapping for ``:name``.
-
-        Returns:
-            A sequence of rows. Index a row by position or by column name, or unpack it.
-
-        Raises:
-            ProgrammingError: The SQL or its parameters are invalid.
-            ForbiddenError: The statement writes.
-            BusyError: The result exceeds 64 MiB. Use ``query_stream`` instead.
-            UnavailableError: The consistency level or the staleness limit cannot be met.
-            TimeoutError: The deadline passed.
-
-        Examples:
-            >>> sql = "SELECT id, name FROM person WHERE name = :name"
-            >>> rows = await node.query(sql, {"name": "ann"})
-            >>> rows[0][0], rows[0]["name"]
-            (1, 'ann')
-            >>> [dict(row) for row in rows]
-            [{'id': 1, 'name': 'ann'}]
-        """
-        if IS_ASYNC:
-            return await run(self._native.query, sql, params, options, quick=True)
-        return self._native.query_wait(sql, params, options)
-
-    async def query_stream(
-        self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]
-    ) -> AsyncRowStream:
-        """Stream a result of any size from one snapshot, in bounded memory.
-
-        Avoid long pauses: SQLite's write-ahead log grows while a stream is open.
-
-        Raises:
-            BusyError: Too many streams are open, or this one was idle for too long.
-            Error: As for ``query``.
-
-        Examples:
-            >>> async with await node.query_stream("SELECT name FROM person") as rows:
-            ...     async for row in rows:
-            ...         print(row["name"])
-            ann
-        """
-        native = await run(self._native.query_stream, sql, params, options)
-        return AsyncRowStream._wrap(native, self)
-
-    def watch(self, sql: str, params: Params = None) -> WatchRequest[AsyncWatch]:
-        """Start a live query.
-
-        It yields the current result, and then a new one whenever a write on any node changes it. A
-        slow consumer gets only the newest result. The arguments are as for ``query``. See
-        docs/live-queries.md.
-
-        Raises:
-            ProgrammingError: The query is invalid, or becomes invalid after a schema change.
-            ForbiddenError: The statement writes.
-            ClosedError: The node closes during the iteration.
-
-        Examples:
-            >>> async for rows in node.watch("SELECT name FROM person"):
-            ...     print([row["name"] for row in rows])
-            ...     break  # Otherwise the loop waits for the next change.
-            ['ann']
-        """
-
-        async def start() -> AsyncWatch:
-            native = await run(_quorumlite.open_watch, self._native, sql, params)
-            return AsyncWatch._wrap(native, self)
-
-        return WatchRequest(start())
-
-    def transaction(self, **options: Unpack[core.TransactionOptions]) -> AsyncTransaction:
-        """Begin an interactive transaction. It holds no resources before its first statement.
-
-        The ``async with`` block commits at its end, or rolls back on an exception. This method does
-        not retry after a conflict; ``run_in_transaction`` does.
-
-        Raises:
-            ConflictError: At the commit, another write had changed what the transaction read.
-            TimeoutError: The deadline passed. The error code says whether the commit may still be
-                applied.
-
-        Examples:
-            >>> async with node.transaction() as tx:
-            ...     [(balance,)] = await tx.query("SELECT balance FROM account WHERE id = 1")
-            ...     update = "UPDATE account SET balance = ? WHERE id = 1"
-            ...     result = await tx.execute(update, [balance - 30])
-            >>> result.rows_affected
-            1
-        """
-        attempts = self._native.attempts(dict(retries=0, **options))
-        return AsyncTransaction._wrap(attempts.begin())
-
-    async def run_in_transaction(
+    async def migrate_databases(
         self,
-        work: Callable[[AsyncTransaction], Awaitable[_T]],
+        pattern: str,
+        migrations: Migrations,
         *,
-        retries: int = 10,
-        **options: Unpack[core.TransactionOptions],
-    ) -> _T:
-        """Run ``await work(tx)`` in a transaction, commit, and return its result.
+        progress: Callable[[MigrationProgress], object] | None = None,
+    ) -> int:
+        """Migrate all databases that match ``pattern``. Return how many had pending migrations.
 
-        **``work`` may run more than once**, so its other side effects must be safe to repeat. A
-        conflict is retried up to ``retries`` times, with the write lock after two conflicts.
-        Any other exception rolls back.
-
-        Raises:
-            ConflictError: The last attempt also conflicted. Nothing was applied.
-            TimeoutError: The deadline passed. The error code says whether the commit may still be
-                applied.
-            AlreadyCommittedError: A transaction with this ``key`` has already committed.
-
-        Examples:
-            >>> async def withdraw(tx):
-            ...     [(balance,)] = await tx.query("SELECT balance FROM account WHERE id = 1")
-            ...     await tx.execute("UPDATE account SET balance = ? WHERE id = 1", [balance - 30])
-            ...     return balance - 30
-            >>> await node.run_in_transaction(withdraw)
-            70
-        """
-        attempts = self._native.attempts(dict(retries=retries, **options))
-        while True:
-            native = attempts.begin()
-            try:
-                async with AsyncTransaction._wrap(native) as transaction:
-                    return await work(transaction)
-            except ConflictError:
-                if not await run(attempts.prepare_retry, native):
-                    raise
-
-    def session(self, **options: Unpack[core.SessionOptions]) -> AsyncSession:
-        """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
-
-        Examples:
-            >>> async with node.session() as session:
-            ...     _ = await session.execute("BEGIN")
-            ...     _ = await session.execute("INSERT INTO person(name) VALUES (?)", ["bob"])
-            ...     _ = await session.execute("COMMIT")
-            ...     print(session.last_insert_rowid)
-            2
-        """
-        return AsyncSession._wrap(self._native.session(options), self)
-
-    async def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:
-        """Run a SQL script, such as the output of ``.dump``.
-
-        A script without BEGIN and COMMIT is one transaction. ``timeout`` is in seconds per write,
-        60 by default.
-
-        Raises:
-            ProgrammingError: The script is invalid or ends inside a transaction.
-            Error: As for ``execute``. The message names the line.
-
-        Examples:
-            >>> script = "CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');"
-            >>> summary = await node.execute_script(script)
-            >>> summary.statements, summary.rows_affected
-            (2, 1)
-        """
-        fields = await run(self._native.execute_script, script, {"timeout": timeout})
-        return core.make_script_summary(fields)
-
-    async def execute_script_file(
-        self, path: Path, *, timeout: float | None = None
-    ) -> ScriptSummary:
-        """Run a script from a file of any size, as ``execute_script`` does.
-
-        ``timeout`` is in seconds per write, 60 by default.
-
-        Raises:
-            OSError: The file cannot be opened.
-            Error: As for ``execute_script``.
-        """
-        fields = await run(self._native.execute_script_file, path, {"timeout": timeout})
-        return core.make_script_summary(fields)
-
-    async def backup(
-        self,
-        path: Path | SupportsWrite[bytes],
-        *,
-        progress: Callable[[BackupProgress], object] | None = None,
-        **options: Unpack[core.BackupOptions],
-    ) -> BackupSummary:
-        """Write an online backup of this node's database.
-
-        The backup is one snapshot that includes everything this handle has written or read. The
-        file appears only once it is complete and verified.
+        After a crash or an error, calling this again continues with those that are left.
 
         Args:
-            path: A file in an existing directory other than a node's, or a binary file object. For
-                a file object, the backup is first staged and verified in the data directory; the
-                object is neither flushed nor closed. The ``aio`` API also accepts an awaitable
-                ``write``, and calls ``drain`` if there is one.
-            progress: Called periodically on this thread. An exception aborts the backup.
+            pattern: Such as ``users/*``. A ``*`` stands for any text, and never matches ``main``.
+            migrations: As for ``migrate``. A function finds the name in ``tx.database``.
+            progress: Called on this thread after each database. An exception ends the call.
 
         Raises:
-            ConfigError: The file exists without ``overwrite``, or cannot be created.
-            UnavailableError: The disk is full or has failed (``BACKUP_FAILED``).
-            CorruptionError: The local database is damaged.
+            Error: As for ``migrate``. If a database fails, the others are still migrated, and the
+                error then names the first one.
+        """
+        migrated = 0
+
+        def on_progress(now: MigrationProgress) -> None:
+            nonlocal migrated
+            migrated = now.migrated
+            if progress is not None:
+                progress(now)
+
+        folder, each, functions = native_migrations(migrations)
+        migrator = _quorumlite.databases_migrator(self._native, pattern, folder, each)
+        await run_migrator(migrator, functions, self._tracer, on_progress)
+        return migrated
+
+    def on_statement(self, hook: Callable[[StatementEvent], object] | None) -> None:
+        """Call ``hook`` after each statement, batch, script and commit, or stop with ``None``.
+
+        It covers this handle with its databases, transactions and sessions, and replaces any
+        earlier hook. It runs in the caller's thread and context, so it must be quick. Its
+        exceptions are only logged. See docs/tracing.md.
 
         Examples:
-            >>> summary = await node.backup("backup.db", overwrite=True)
-            >>> summary.bytes > 0
-            True
+            >>> node.on_statement(lambda event: print(event.database, event.sql, event.error))
+            >>> rows = await node.query("SELECT 1")
+            main SELECT 1 None
         """
-        return await write_backup(self._native, path, options, progress)
-
-    async def load(self, path: Path | SupportsRead[MaybeAwaitable[bytes]]) -> BackupSummary:
-        """Replace the database on all nodes with the contents of a SQLite file.
-
-        It is one transaction. Until it commits, readers see the old contents and writers wait.
-
-        Args:
-            path: A backup or any SQLite database, optionally gzipped; it is not modified. A binary
-                file object is read to its end first.
-
-        Raises:
-            ConfigError: The file is unreadable or damaged (``CONFIG_LOAD``).
-            Error: As for ``execute``.
-
-        Examples:
-            >>> saved = await node.backup("backup.db")
-            >>> deleted = await node.execute("DELETE FROM person")
-            >>> loaded = await node.load("backup.db")
-            >>> len(await node.query("SELECT * FROM person"))
-            1
-        """
-        return await load_backup(self._native, path)
+        if hook is not None and not callable(hook):
+            raise TypeError(f"hook must be a function or None, not {type(hook).__name__}")
+        self._tracer.hook.function = hook
 
     def lock(
         self, name: str, ttl: float | None = None, *, timeout: float | None = None
@@ -439,55 +193,6 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
                 return
             holder = None if fields is None else core.make_lock_holder(fields)
 
-    async def migrate(
-        self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None
-    ) -> MigrationReport:
-        """Apply pending migrations. See docs/migrations.md.
-
-        Each migration is atomic and is applied once per cluster, even with concurrent callers. On
-        return, this node reads the new schema.
-
-        Args:
-            migrations: A folder of files such as ``0001_people.sql``, or a list of ``Migration``
-                objects or ``(version, name, SQL or asynchronous function)`` tuples.
-            dry_run: Run the pending migrations in one local transaction, then roll back.
-            timeout: Seconds for each migration, and for waiting on another caller. By default a
-                migration runs as long as it makes progress, and the wait ends after 600 seconds.
-
-        Raises:
-            ConfigError: The migrations are unreadable, an applied one was changed or removed, or a
-                new one precedes an applied one.
-            TimeoutError: Another caller is still migrating (``TIMEOUT``).
-            Error: A migration fails. Earlier ones stay applied, and retrying is safe.
-
-        Examples:
-            >>> report = await node.migrate([
-            ...     (1, "notes", "CREATE TABLE note(id INTEGER PRIMARY KEY)"),
-            ...     (2, "body", "ALTER TABLE note ADD COLUMN body TEXT"),
-            ... ])
-            >>> report.applied
-            (1, 2)
-        """
-        migrator, functions = start_migrator(self._native, migrations, dry_run, timeout)
-        try:
-            while isinstance(step := await run(migrator.next), tuple):
-                version, transaction = step
-                try:
-                    result = functions[version](AsyncTransaction._wrap(transaction))
-                    # The wrong kind of function would be recorded as applied without having run.
-                    if IS_ASYNC:
-                        if not isinstance(result, Awaitable):
-                            raise TypeError(f"migration {version} must be an async function")
-                        await result
-                    elif isinstance(result, Awaitable):
-                        raise TypeError(f"migration {version} is async: use quorumlite.aio")
-                except ConflictError:
-                    if not await run(migrator.prepare_retry):
-                        raise
-            return MigrationReport(*map(tuple, step))
-        finally:
-            await run(migrator.close, even_if_cancelled=True)
-
     async def close(self) -> None:
         """Stop the node and release its directory.
 
@@ -521,7 +226,7 @@ class AsyncNode(AsyncDatabaseMethods, AsyncClusterMethods, AsyncFeedMethods, Asy
     def __del__(self) -> None:
         # The native object closes the node in the background.
         native = getattr(self, "_native", None)
-        if native is not None and self._owner is None and not native.forked and not native.closed:
+        if native is not None and not native.forked and not native.closed:
             message = f"unclosed {self!r}; use 'await node.close()' or 'async with'"
             warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
 

@@ -12,7 +12,7 @@ from .._tasks import IS_ASYNC, run
 
 @final
 class AsyncQueuedWrite(Handle[NativeQueuedWrite]):
-    """A write accepted by ``AsyncNode.enqueue``. It runs even if this object is discarded."""
+    """A write accepted by ``AsyncDatabase.enqueue``. It runs even if this object is discarded."""
 
     __slots__ = ()
     _CREATED_BY = "node.enqueue(sql)"
@@ -21,7 +21,7 @@ class AsyncQueuedWrite(Handle[NativeQueuedWrite]):
         """Wait for the write, then return its result or raise its error. This can be repeated.
 
         Raises:
-            Error: As for ``Node.execute``, except that the write is retried without a timeout.
+            Error: As for ``Database.execute``, except that the write is retried without a timeout.
         """
         return await run(self._native.wait)
 

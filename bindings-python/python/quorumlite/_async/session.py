@@ -9,6 +9,7 @@ from .._handle import Handle
 from .._quorumlite import NativeSession, TransactionResult
 from .._results import ColumnInfo, StatementInfo
 from .._tasks import IS_ASYNC, run
+from .._tracing import Tracer, listed
 from .._types import Params, Statement
 
 if TYPE_CHECKING:
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
 
 @final
 class AsyncSession(Handle[NativeSession]):
-    """A SQLite connection of its own, created by ``AsyncNode.session``.
+    """A SQLite connection of its own, created by ``AsyncDatabase.session``.
 
     All of SQLite's SQL works, including BEGIN, COMMIT, savepoints, temporary tables and ATTACH.
     Outside a transaction, each statement commits by itself. A transaction takes the write lock at
@@ -28,8 +29,10 @@ class AsyncSession(Handle[NativeSession]):
     next statement reports that.
     """
 
-    __slots__ = ()
+    __slots__ = ("_tracer",)
     _CREATED_BY = "node.session()"
+
+    _tracer: Tracer
 
     async def execute(self, sql: str, params: Params = None) -> TransactionResult:
         """Run one statement of any kind. A query's result is in ``rows``.
@@ -42,9 +45,10 @@ class AsyncSession(Handle[NativeSession]):
             BusyError: The write lock was not free within ``PRAGMA busy_timeout`` (``SQLITE_BUSY``).
             ConflictError: Another write changed what the transaction read. Roll back and retry.
         """
-        if IS_ASYNC:
-            return await run(self._native.execute, sql, params, False, quick=True)
-        return self._native.execute(sql, params, True).wait()
+        with self._tracer.trace(sql):
+            if IS_ASYNC:
+                return await run(self._native.execute, sql, params, False, quick=True)
+            return self._native.execute(sql, params, True).wait()
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, with one result each.
@@ -52,7 +56,9 @@ class AsyncSession(Handle[NativeSession]):
         Raises:
             Error: As for ``execute``.
         """
-        return await run(self._native.execute_batch, statements)
+        statements = listed(statements)
+        with self._tracer.trace_batch(statements):
+            return await run(self._native.execute_batch, statements)
 
     async def describe(self, sql: str) -> StatementInfo:
         """Return a statement's parameters and result columns without running it.

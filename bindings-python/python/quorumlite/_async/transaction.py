@@ -4,17 +4,22 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Any, TypeVar, final, overload
 
+from .._enclosing import enter, leave
 from .._errors import Error
 from .._handle import Handle
-from .._quorumlite import NativeTransaction, Rows, TransactionResult
+from .._quorumlite import NativeTransaction, Row, Rows, TransactionResult
+from .._results import first_row, first_value
 from .._tasks import IS_ASYNC, run
+from .._tracing import Tracer, listed
 from .._types import Params, Statement
 from .streams import AsyncRowStream
 
 if TYPE_CHECKING:
     from typing_extensions import Self
+
+_T = TypeVar("_T")
 
 if IS_ASYNC:
     _BLOCKING = False
@@ -24,40 +29,82 @@ else:
 
 @final
 class AsyncTransaction(Handle[NativeTransaction]):
-    """An interactive transaction, created by ``AsyncNode.transaction``.
+    """An interactive transaction, created by ``AsyncDatabase.transaction``.
 
-    It is optimistic by default. Statements run on a local snapshot taken at the first one, see
-    the transaction's own writes, and block no other writer. At commit, the leader runs them again.
-    If any result differs, nothing is applied and ``ConflictError`` is raised; other writes that
-    change no result are not conflicts. ``rows_affected`` and ``last_insert_rowid`` are compared
-    only if read before the commit. After it, they hold the committed values.
+    By default its first statement waits for the write lock, which it holds until it ends. Its
+    statements see its own writes.
+
+    With ``mode="optimistic"``, which is the default on a dial-out replica, it runs on a local
+    snapshot and blocks no other writer. At commit, the leader runs its statements again. If any
+    result differs, nothing is applied and ``ConflictError`` is raised. ``rows_affected`` and
+    ``last_insert_rowid`` are compared only if read before the commit.
 
     ``async with`` commits at the end of the block, or rolls back on an exception. Discarding the
     transaction or cancelling a statement also rolls back. A cancelled commit may still be applied.
     """
 
-    __slots__ = ("_finished", "_index")
+    __slots__ = ("_finished", "_index", "_tracer")
     _CREATED_BY = "node.transaction()"
 
     _finished: bool
     _index: int | None
+    _tracer: Tracer
 
     @classmethod
-    def _wrap(cls, native: NativeTransaction, owner: object = None) -> Self:
-        transaction = super()._wrap(native, owner)
+    def _of(cls, native: NativeTransaction, tracer: Tracer) -> Self:
+        transaction = cls._wrap(native)
+        transaction._tracer = tracer
         transaction._finished = False
         transaction._index = None
         return transaction
 
-    async def query(self, sql: str, params: Params = None) -> Rows:
-        """Run a query that sees this transaction's writes.
+    @overload
+    async def query(self, sql: str, params: Params = None, *, row_type: None = None) -> Rows: ...
+
+    @overload
+    async def query(self, sql: str, params: Params = None, *, row_type: type[_T]) -> list[_T]: ...
+
+    async def query(
+        self, sql: str, params: Params = None, *, row_type: type[_T] | None = None
+    ) -> Rows | list[_T]:
+        """Run a query that sees this transaction's writes, as ``AsyncDatabase.query`` does.
 
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
             ForbiddenError: The statement writes.
             BusyError: The transaction exceeded its idle or total timeout.
         """
-        return await run(self._native.query, sql, params, _BLOCKING, quick=True)
+        with self._tracer.trace(sql):
+            rows = await run(self._native.query, sql, params, _BLOCKING, quick=True)
+        return rows if row_type is None else rows.as_type(row_type)
+
+    @overload
+    async def query_one(
+        self, sql: str, params: Params = None, *, row_type: None = None
+    ) -> Row | None: ...
+
+    @overload
+    async def query_one(
+        self, sql: str, params: Params = None, *, row_type: type[_T]
+    ) -> _T | None: ...
+
+    async def query_one(
+        self, sql: str, params: Params = None, *, row_type: type[_T] | None = None
+    ) -> Row | _T | None:
+        """Run a query and return its first row, or ``None`` if there is none.
+
+        Raises:
+            Error: As for ``query``.
+        """
+        return first_row(await self.query(sql, params), row_type)
+
+    async def query_value(self, sql: str, params: Params = None) -> Any:
+        """Run a query and return the first column of its first row, or ``None`` without a row.
+
+        Raises:
+            Error: As for ``query``.
+        """
+        return first_value(await self.query(sql, params))
 
     async def query_stream(self, sql: str, params: Params = None) -> AsyncRowStream:
         """Stream a result of any size that includes this transaction's writes.
@@ -68,7 +115,8 @@ class AsyncTransaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        return AsyncRowStream._wrap(await run(self._native.query_stream, sql, params), self)
+        with self._tracer.trace(sql):
+            return AsyncRowStream._wrap(await run(self._native.query_stream, sql, params), self)
 
     async def execute(self, sql: str, params: Params = None) -> TransactionResult:
         """Run one write. After a failed statement the transaction continues as in SQLite.
@@ -79,7 +127,8 @@ class AsyncTransaction(Handle[NativeTransaction]):
             ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
             BusyError: The write lock was not free in time, or the transaction took too long.
         """
-        return await run(self._native.execute, sql, params, _BLOCKING, quick=True)
+        with self._tracer.trace(sql):
+            return await run(self._native.execute, sql, params, _BLOCKING, quick=True)
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, each given as ``"sql"`` or ``("sql", params)``.
@@ -87,7 +136,20 @@ class AsyncTransaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``execute``.
         """
-        return await run(self._native.execute_batch, statements)
+        statements = listed(statements)
+        with self._tracer.trace_batch(statements):
+            return await run(self._native.execute_batch, statements)
+
+    async def execute_many(self, sql: str, rows: Iterable[Params]) -> TransactionResult:
+        """Run ``sql`` once with each of ``rows`` as its parameters, atomically.
+
+        It takes the write lock. The result has the total of the changed rows, and no ``rows``.
+
+        Raises:
+            Error: As for ``execute``.
+        """
+        with self._tracer.trace(sql):
+            return await run(self._native.execute_many, sql, rows)
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:
@@ -115,10 +177,11 @@ class AsyncTransaction(Handle[NativeTransaction]):
         Raises:
             ConflictError: Another write changed a result. Nothing was applied: retry.
             IntegrityError: A deferred foreign key is violated.
-            TimeoutError: The deadline passed; ``code`` says whether it may still be applied.
+            TimeoutError: The deadline passed; check ``maybe_applied``.
         """
         self._finished = True
-        self._index = await run(self._native.commit)
+        with self._tracer.trace("COMMIT"):
+            self._index = await run(self._native.commit)
         return self._index
 
     async def rollback(self) -> None:
@@ -131,10 +194,17 @@ class AsyncTransaction(Handle[NativeTransaction]):
         """The commit's log index, or ``None`` before the commit."""
         return self._index
 
+    @property
+    def database(self) -> str:
+        """The name of its database."""
+        return self._tracer.database
+
     async def __aenter__(self) -> Self:
+        enter(self._native)
         return self
 
     async def __aexit__(self, exc_type: object, exc: object, traceback: object) -> None:
+        leave(self._native)
         # After a fork, the transaction belongs to the parent.
         if self._finished or self._native.forked:
             return

@@ -2,7 +2,7 @@
 # ruff: noqa
 # fmt: off
 
-"""The methods of ``AsyncNode`` that only call the method of the same name in the core."""
+"""The methods that only call the method of the same name in the core."""
 
 from __future__ import annotations
 
@@ -16,7 +16,51 @@ from .._handle import Handle
 from .._tasks import run
 
 
-class AsyncVerbs(Handle[_quorumlite.NativeNode]):
+class AsyncDatabaseVerbs(Handle[_quorumlite.NativeNode]):
+    """A base class of ``AsyncDatabase``."""
+
+    __slots__ = ()
+
+    async def drop_feed(self, name: str) -> None:
+        """Deletes the feed ``name`` and its records. Its consumers fail with ``CONFIG_FEED_UNKNOWN``.
+
+        Raises:
+            Error: ``ConfigError`` (``CONFIG_FEED_UNKNOWN``) if there is no such feed. Otherwise as
+                ``Database.execute``.
+        """
+        await run(_quorumlite.drop_feed, self._native, name)
+
+    async def resume_feed(self, name: str) -> None:
+        """Lets a cluster that was restored from a backup send the webhook of the feed ``name``.
+
+        Raises:
+            Error: As ``Database.drop_feed``.
+        """
+        await run(_quorumlite.resume_feed, self._native, name)
+
+    async def feeds(self) -> list[FeedInfo]:
+        """Lists the feeds of this handle's database by name. The answer is as fresh as this
+        handle's reads.
+
+        Raises:
+            Error: As ``Database.query``.
+        """
+        result = await run(_quorumlite.feeds, self._native)
+        return [*map(_generated.make_feed_info, result)]
+
+    async def flush(self, timeout: float | None = None) -> None:
+        """Waits until every write queued so far for this database has succeeded or failed.
+
+        Durations are in seconds.
+
+        Raises:
+            Error: ``TimeoutError`` (``TIMEOUT``) if some are still pending, which does not cancel
+                them; ``ClosedError``.
+        """
+        await run(_quorumlite.flush, self._native, timeout)
+
+
+class AsyncNodeVerbs(Handle[_quorumlite.NativeNode]):
     """A base class of ``AsyncNode``."""
 
     __slots__ = ()
@@ -26,7 +70,7 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
         has only those of its token. The answer is as fresh as this handle's reads.
 
         Raises:
-            Error: As ``Node.query``.
+            Error: As ``Database.query``.
         """
         result = await run(_quorumlite.databases, self._native)
         return cast("list[str]", result)
@@ -41,36 +85,9 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
 
         Raises:
             Error: ``ConfigError`` if there is no such database (``CONFIG_DATABASE_UNKNOWN``), or
-                for ``main`` (``CONFIG_INVALID``); otherwise as ``Node.execute``.
+                for ``main`` (``CONFIG_INVALID``); otherwise as ``Database.execute``.
         """
         await run(_quorumlite.drop_database, self._native, name)
-
-    async def drop_feed(self, name: str) -> None:
-        """Deletes the feed ``name`` and its records. Its consumers fail with ``CONFIG_FEED_UNKNOWN``.
-
-        Raises:
-            Error: ``ConfigError`` (``CONFIG_FEED_UNKNOWN``) if there is no such feed. Otherwise as
-                ``Node.execute``.
-        """
-        await run(_quorumlite.drop_feed, self._native, name)
-
-    async def resume_feed(self, name: str) -> None:
-        """Lets a cluster that was restored from a backup send the webhook of the feed ``name``.
-
-        Raises:
-            Error: As ``Node.drop_feed``.
-        """
-        await run(_quorumlite.resume_feed, self._native, name)
-
-    async def feeds(self) -> list[FeedInfo]:
-        """Lists the feeds of this handle's database by name. The answer is as fresh as this
-        handle's reads.
-
-        Raises:
-            Error: As ``Node.query``.
-        """
-        result = await run(_quorumlite.feeds, self._native)
-        return [*map(_generated.make_feed_info, result)]
 
     async def suspend(self) -> None:
         """Disconnects the node from its cluster until ``Node.resume``, for example while a mobile
@@ -104,7 +121,7 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
 
         Raises:
             Error: ``ConfigError`` (``CONFIG_INVALID``) if the name is not 1 to 255 bytes long.
-                Otherwise as ``Node.query``.
+                Otherwise as ``Database.query``.
         """
         result = await run(_quorumlite.lock_holder, self._native, name)
         return None if result is None else _generated.make_lock_holder(result)
@@ -215,9 +232,9 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
 
     async def issue_token(self, name: str, rights: Rights = "read", expires: float | timedelta | None = None, databases: Sequence[str] | None = None) -> str:
         """Returns a value for the option ``token``, with which one device can replicate ``databases``,
-        and learns nothing about others. By default that is only this handle's database. In a
-        name, ``*`` stands for any text, and never matches ``main``. The cluster keeps only the
-        token's hash, so it cannot be shown again.
+        and learns nothing about others. By default that is only the database that this node was
+        opened with. In a name, ``*`` stands for any text, and never matches ``main``. The cluster
+        keeps only the token's hash, so it cannot be shown again.
 
         ``name`` has 1 to 64 characters from ``a-z A-Z 0-9 . _ -``. If it exists, its token is
         replaced and the device keeps its outbox. ``expires`` is the lifetime from now; by default
@@ -228,7 +245,7 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
 
         Raises:
             Error: ``ConfigError`` (``CONFIG_INVALID``) for an invalid name, lifetime or list, or a
-                node without a secret or certificates. Otherwise as ``Node.execute``; after an
+                node without a secret or certificates. Otherwise as ``Database.execute``; after an
                 unknown outcome, call it again.
         """
         result = await run(_quorumlite.issue_token, self._native, name, rights, expires, databases)
@@ -241,7 +258,7 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
 
         Raises:
             Error: ``ConfigError`` (``CONFIG_INVALID``) if there is no such token. Otherwise as
-                ``Node.execute``.
+                ``Database.execute``.
         """
         await run(_quorumlite.revoke_token, self._native, name)
 
@@ -250,18 +267,7 @@ class AsyncVerbs(Handle[_quorumlite.NativeNode]):
         handle's reads.
 
         Raises:
-            Error: As ``Node.query``.
+            Error: As ``Database.query``.
         """
         result = await run(_quorumlite.tokens, self._native)
         return [*map(_generated.make_token_info, result)]
-
-    async def flush(self, timeout: float | None = None) -> None:
-        """Waits until every write queued so far for this database has succeeded or failed.
-
-        Durations are in seconds.
-
-        Raises:
-            Error: ``TimeoutError`` (``TIMEOUT``) if some are still pending, which does not cancel
-                them; ``ClosedError``.
-        """
-        await run(_quorumlite.flush, self._native, timeout)

@@ -48,7 +48,7 @@ def write_backup(
     options: Mapping[str, object],
     progress: Callable[[BackupProgress], object] | None,
 ) -> BackupSummary:
-    """Implement ``Node.backup``."""
+    """Implement ``Database.backup``."""
     file = _file_object(target, "write")
     backup = node.backup(target if file is None else None, options)
     try:
@@ -71,7 +71,7 @@ def _loaded(fields: dict[str, Any]) -> BackupSummary:
 
 
 def load_backup(node: NativeNode, source: object) -> BackupSummary:
-    """Implement ``Node.load``."""
+    """Implement ``Database.load``."""
     file = _file_object(source, "read")
     if file is None:
         return _loaded(node.load(source).wait())

@@ -101,7 +101,7 @@ class Feed(Handle[NativeFeed]):
 
 
 class FeedMethods(Handle[NativeNode]):
-    """The methods of ``Node`` for change feeds."""
+    """The methods of ``Database`` for change feeds."""
 
     __slots__ = ()
 

@@ -4,370 +4,130 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Awaitable, Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, TypeVar
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING
 
 from .. import _generated as core
 from .. import _quorumlite
-from .._errors import ClosedError, ConflictError
+from .._errors import ClosedError
 from .._fastapi import register_rows
-from .._generated import BackupProgress, BackupSummary, LockHolder, ScriptSummary
-from .._migrations import MigrationReport, Migrations, start_migrator
-from .._quorumlite import NativeNode, Result, Rows
-from .._types import Params, Path, Statement
-from .backup import load_backup, write_backup
+from .._generated import LockHolder, MigrationProgress
+from .._migrations import Migrations, native_migrations
+from .._quorumlite import NativeNode
+from .._tracing import Hook, StatementEvent, Tracer
 from .cluster import ClusterMethods
-from .databases import DatabaseMethods
-from .feed import FeedMethods
+from .database import Database
 from .lock import Lock
-from .outbox import Outbox
-from .queue import QueuedWrite
-from .session import Session
-from .streams import RowStream, Watch
-from .transaction import Transaction
-from .verbs import Verbs
+from .migrations import run_migrator
+from .verbs import NodeVerbs
 
 if TYPE_CHECKING:
-    from _typeshed import SupportsRead, SupportsWrite
-    from typing_extensions import Self, Unpack
-_T = TypeVar("_T")
+    from typing_extensions import Self
 
 
-@core.document_options
-class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
+class Node(Database, ClusterMethods, NodeVerbs):
     """A cluster member or standalone database in this process, created by ``open``.
 
-    Any number of threads and tasks may share a node. Calls release the GIL while they wait.
+    It has the calls that concern the cluster. It is also the ``Database`` that it was opened
+    with, which is ``main`` by default, and the notes on that class apply to all its calls.
     ``with`` closes the node at the end of the block.
-
-    A write that is cancelled, is interrupted by Ctrl-C or times out **may still be applied**. A
-    read stops. Timeouts default to the one given to ``open``, unless stated otherwise. Any call
-    that needs the cluster may raise ``UnavailableError`` or ``TimeoutError``.
-
-    After ``close``, calls raise ``ClosedError``. In a child of ``os.fork()`` they raise
-    ``InterfaceError``: open the directory again in the child.
-
-    The examples assume a table ``person(id, name)`` with the row ``(1, 'ann')``, and a table
-    ``account(id, balance)`` with the row ``(1, 100)``.
     """
 
-    __slots__ = ("__weakref__",)
+    __slots__ = ("_dir",)
     _CREATED_BY = "quorumlite.open(dir, ...)"
+    _dir: str
 
     @classmethod
     def _of(cls, native: NativeNode, dir: str) -> Self:
         node = cls._wrap(native)
+        node._tracer = Tracer(Hook(), native.name)
         node._dir = dir.partition("?")[0] if dir.startswith("quorumlite:") else dir
         register_rows()
         return node
 
-    def execute(
-        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
-    ) -> Result:
-        """Run one write on the cluster and wait until it is committed.
+    def database(self, name: str) -> Database:
+        """Return the database ``name``, which works until the node closes. See docs/databases.md.
 
-        Any node accepts writes. A write is retried across leader changes and applied at most once.
+        Raises:
+            ConfigError: There is no such database (``CONFIG_DATABASE_UNKNOWN``).
+
+        Examples:
+            >>> _ = node.create_database("users/ann")
+            >>> ann = node.database("users/ann")
+            >>> _ = ann.execute("CREATE TABLE note(text TEXT)")
+            >>> node.databases()
+            ['main', 'users/ann']
+        """
+        native = _quorumlite.open_database(self._native, name).wait()
+        database = Database._wrap(native, self)
+        database._tracer = Tracer(self._tracer.hook, name)
+        return database
+
+    def create_database(self, name: str, migrations: Migrations = ()) -> Database:
+        """Create a database on all nodes, and return it.
 
         Args:
-            sql: Exactly one SQL statement.
-            params: A sequence for ``?``, or a mapping for ``:name``.
-
-        Returns:
-            ``rows_affected``, ``last_insert_rowid``, the log ``index`` and, for a RETURNING clause,
-            ``rows``.
+            name: 1 to 200 bytes that would be a valid relative path, such as ``users/ann``.
+            migrations: As for ``migrate``. They run in the transaction that creates it.
 
         Raises:
-            ProgrammingError: The SQL or its parameters are invalid.
-            IntegrityError: The data violates a constraint.
-            ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
-            BusyError: A transaction held the write lock too long, or the statement exceeds 16 MiB.
-            UnavailableError: There is no leader or no quorum.
-            TimeoutError: The deadline passed. The error code says whether the write may still be
-                applied. Retrying with the same ``key`` is safe.
-            ConfigError: The key belongs to another write (``CONFIG_KEY_REUSED``).
-
-        Examples:
-            >>> result = node.execute("INSERT INTO person(name) VALUES (?)", ["bob"])
-            >>> result.rows_affected, result.last_insert_rowid
-            (1, 2)
+            ConfigError: It exists (``CONFIG_EXISTS``), or the name is invalid
+                (``CONFIG_INVALID``).
+            Error: A migration fails. Nothing is created.
         """
-        return self._native.execute(sql, params, options).wait()
+        folder, each, functions = native_migrations(migrations)
+        migrator = _quorumlite.database_creator(self._native, name, folder, each)
+        run_migrator(migrator, functions, self._tracer)
+        return self.database(name)
 
-    def execute_batch(
-        self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
-    ) -> list[Result]:
-        """Run several statements as one atomic write, and return one result for each.
-
-        Each statement is ``"sql"`` or ``("sql", params)``.
-
-        Raises:
-            Error: As for ``execute``. The message names the statement that failed.
-
-        Examples:
-            >>> insert = "INSERT INTO person(name) VALUES (?)"
-            >>> results = node.execute_batch([(insert, ["bob"]), (insert, ["eve"])])
-            >>> [result.last_insert_rowid for result in results]
-            [2, 3]
-        """
-        return self._native.execute_batch(statements, options).wait()
-
-    def enqueue(
-        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
-    ) -> QueuedWrite:
-        """Queue a write and return without waiting for its commit.
-
-        Queued writes are sent in groups but succeed or fail independently. Each is retried until it
-        is applied, exactly once and in call order. Use ``wait()`` on the returned object for the
-        result; otherwise a failure is only logged.
-
-        The queue is in memory, so unsent writes are lost if the process dies. ``close`` drains it
-        for up to 5 seconds. When it is full, this call waits up to ``timeout`` seconds for space.
-
-        Raises:
-            BusyError: The queue stayed full (16,384 writes or 16 MiB) until the timeout. The write
-                was not queued.
-
-        Examples:
-            >>> for name in ["bob", "eve"]:
-            ...     write = node.enqueue("INSERT INTO person(name) VALUES (?)", [name])
-            >>> node.flush()
-            >>> write.done
-            True
-        """
-        return QueuedWrite._wrap(self._native.enqueue(sql, params, options).wait())
-
-    @property
-    def outbox(self) -> Outbox:
-        """The durable outbox of this node's directory, for writes that must work offline."""
-        return Outbox._wrap(self._native, self)
-
-    def query(self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]) -> Rows:
-        """Run a query and return all its rows.
-
-        Args:
-            sql: Exactly one SQL statement that does not write.
-            params: A sequence for ``?``, or a mapping for ``:name``.
-
-        Returns:
-            A sequence of rows. Index a row by position or by column name, or unpack it.
-
-        Raises:
-            ProgrammingError: The SQL or its parameters are invalid.
-            ForbiddenError: The statement writes.
-            BusyError: The result exceeds 64 MiB. Use ``query_stream`` instead.
-            UnavailableError: The consistency level or the staleness limit cannot be met.
-            TimeoutError: The deadline passed.
-
-        Examples:
-            >>> sql = "SELECT id, name FROM person WHERE name = :name"
-            >>> rows = node.query(sql, {"name": "ann"})
-            >>> rows[0][0], rows[0]["name"]
-            (1, 'ann')
-            >>> [dict(row) for row in rows]
-            [{'id': 1, 'name': 'ann'}]
-        """
-        return self._native.query_wait(sql, params, options)
-
-    def query_stream(
-        self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]
-    ) -> RowStream:
-        """Stream a result of any size from one snapshot, in bounded memory.
-
-        Avoid long pauses: SQLite's write-ahead log grows while a stream is open.
-
-        Raises:
-            BusyError: Too many streams are open, or this one was idle for too long.
-            Error: As for ``query``.
-
-        Examples:
-            >>> with node.query_stream("SELECT name FROM person") as rows:
-            ...     for row in rows:
-            ...         print(row["name"])
-            ann
-        """
-        native = self._native.query_stream(sql, params, options).wait()
-        return RowStream._wrap(native, self)
-
-    def watch(self, sql: str, params: Params = None) -> Watch:
-        """Start a live query.
-
-        It yields the current result, and then a new one whenever a write on any node changes it. A
-        slow consumer gets only the newest result. The arguments are as for ``query``. See
-        docs/live-queries.md.
-
-        Raises:
-            ProgrammingError: The query is invalid, or becomes invalid after a schema change.
-            ForbiddenError: The statement writes.
-            ClosedError: The node closes during the iteration.
-
-        Examples:
-            >>> for rows in node.watch("SELECT name FROM person"):
-            ...     print([row["name"] for row in rows])
-            ...     break  # Otherwise the loop waits for the next change.
-            ['ann']
-        """
-
-        def start() -> Watch:
-            native = _quorumlite.open_watch(self._native, sql, params).wait()
-            return Watch._wrap(native, self)
-
-        return start()
-
-    def transaction(self, **options: Unpack[core.TransactionOptions]) -> Transaction:
-        """Begin an interactive transaction. It holds no resources before its first statement.
-
-        The ``with`` block commits at its end, or rolls back on an exception. This method does
-        not retry after a conflict; ``run_in_transaction`` does.
-
-        Raises:
-            ConflictError: At the commit, another write had changed what the transaction read.
-            TimeoutError: The deadline passed. The error code says whether the commit may still be
-                applied.
-
-        Examples:
-            >>> with node.transaction() as tx:
-            ...     [(balance,)] = tx.query("SELECT balance FROM account WHERE id = 1")
-            ...     update = "UPDATE account SET balance = ? WHERE id = 1"
-            ...     result = tx.execute(update, [balance - 30])
-            >>> result.rows_affected
-            1
-        """
-        attempts = self._native.attempts(dict(retries=0, **options))
-        return Transaction._wrap(attempts.begin())
-
-    def run_in_transaction(
+    def migrate_databases(
         self,
-        work: Callable[[Transaction], _T],
+        pattern: str,
+        migrations: Migrations,
         *,
-        retries: int = 10,
-        **options: Unpack[core.TransactionOptions],
-    ) -> _T:
-        """Run ``work(tx)`` in a transaction, commit, and return its result.
+        progress: Callable[[MigrationProgress], object] | None = None,
+    ) -> int:
+        """Migrate all databases that match ``pattern``. Return how many had pending migrations.
 
-        **``work`` may run more than once**, so its other side effects must be safe to repeat. A
-        conflict is retried up to ``retries`` times, with the write lock after two conflicts.
-        Any other exception rolls back.
-
-        Raises:
-            ConflictError: The last attempt also conflicted. Nothing was applied.
-            TimeoutError: The deadline passed. The error code says whether the commit may still be
-                applied.
-            AlreadyCommittedError: A transaction with this ``key`` has already committed.
-
-        Examples:
-            >>> def withdraw(tx):
-            ...     [(balance,)] = tx.query("SELECT balance FROM account WHERE id = 1")
-            ...     tx.execute("UPDATE account SET balance = ? WHERE id = 1", [balance - 30])
-            ...     return balance - 30
-            >>> node.run_in_transaction(withdraw)
-            70
-        """
-        attempts = self._native.attempts(dict(retries=retries, **options))
-        while True:
-            native = attempts.begin()
-            try:
-                with Transaction._wrap(native) as transaction:
-                    return work(transaction)
-            except ConflictError:
-                if not attempts.prepare_retry(native).wait():
-                    raise
-
-    def session(self, **options: Unpack[core.SessionOptions]) -> Session:
-        """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
-
-        Examples:
-            >>> with node.session() as session:
-            ...     _ = session.execute("BEGIN")
-            ...     _ = session.execute("INSERT INTO person(name) VALUES (?)", ["bob"])
-            ...     _ = session.execute("COMMIT")
-            ...     print(session.last_insert_rowid)
-            2
-        """
-        return Session._wrap(self._native.session(options), self)
-
-    def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:
-        """Run a SQL script, such as the output of ``.dump``.
-
-        A script without BEGIN and COMMIT is one transaction. ``timeout`` is in seconds per write,
-        60 by default.
-
-        Raises:
-            ProgrammingError: The script is invalid or ends inside a transaction.
-            Error: As for ``execute``. The message names the line.
-
-        Examples:
-            >>> script = "CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');"
-            >>> summary = node.execute_script(script)
-            >>> summary.statements, summary.rows_affected
-            (2, 1)
-        """
-        fields = self._native.execute_script(script, {"timeout": timeout}).wait()
-        return core.make_script_summary(fields)
-
-    def execute_script_file(self, path: Path, *, timeout: float | None = None) -> ScriptSummary:
-        """Run a script from a file of any size, as ``execute_script`` does.
-
-        ``timeout`` is in seconds per write, 60 by default.
-
-        Raises:
-            OSError: The file cannot be opened.
-            Error: As for ``execute_script``.
-        """
-        fields = self._native.execute_script_file(path, {"timeout": timeout}).wait()
-        return core.make_script_summary(fields)
-
-    def backup(
-        self,
-        path: Path | SupportsWrite[bytes],
-        *,
-        progress: Callable[[BackupProgress], object] | None = None,
-        **options: Unpack[core.BackupOptions],
-    ) -> BackupSummary:
-        """Write an online backup of this node's database.
-
-        The backup is one snapshot that includes everything this handle has written or read. The
-        file appears only once it is complete and verified.
+        After a crash or an error, calling this again continues with those that are left.
 
         Args:
-            path: A file in an existing directory other than a node's, or a binary file object. For
-                a file object, the backup is first staged and verified in the data directory; the
-                object is neither flushed nor closed. The ``aio`` API also accepts an awaitable
-                ``write``, and calls ``drain`` if there is one.
-            progress: Called periodically on this thread. An exception aborts the backup.
+            pattern: Such as ``users/*``. A ``*`` stands for any text, and never matches ``main``.
+            migrations: As for ``migrate``. A function finds the name in ``tx.database``.
+            progress: Called on this thread after each database. An exception ends the call.
 
         Raises:
-            ConfigError: The file exists without ``overwrite``, or cannot be created.
-            UnavailableError: The disk is full or has failed (``BACKUP_FAILED``).
-            CorruptionError: The local database is damaged.
+            Error: As for ``migrate``. If a database fails, the others are still migrated, and the
+                error then names the first one.
+        """
+        migrated = 0
+
+        def on_progress(now: MigrationProgress) -> None:
+            nonlocal migrated
+            migrated = now.migrated
+            if progress is not None:
+                progress(now)
+
+        folder, each, functions = native_migrations(migrations)
+        migrator = _quorumlite.databases_migrator(self._native, pattern, folder, each)
+        run_migrator(migrator, functions, self._tracer, on_progress)
+        return migrated
+
+    def on_statement(self, hook: Callable[[StatementEvent], object] | None) -> None:
+        """Call ``hook`` after each statement, batch, script and commit, or stop with ``None``.
+
+        It covers this handle with its databases, transactions and sessions, and replaces any
+        earlier hook. It runs in the caller's thread and context, so it must be quick. Its
+        exceptions are only logged. See docs/tracing.md.
 
         Examples:
-            >>> summary = node.backup("backup.db", overwrite=True)
-            >>> summary.bytes > 0
-            True
+            >>> node.on_statement(lambda event: print(event.database, event.sql, event.error))
+            >>> rows = node.query("SELECT 1")
+            main SELECT 1 None
         """
-        return write_backup(self._native, path, options, progress)
-
-    def load(self, path: Path | SupportsRead[bytes]) -> BackupSummary:
-        """Replace the database on all nodes with the contents of a SQLite file.
-
-        It is one transaction. Until it commits, readers see the old contents and writers wait.
-
-        Args:
-            path: A backup or any SQLite database, optionally gzipped; it is not modified. A binary
-                file object is read to its end first.
-
-        Raises:
-            ConfigError: The file is unreadable or damaged (``CONFIG_LOAD``).
-            Error: As for ``execute``.
-
-        Examples:
-            >>> saved = node.backup("backup.db")
-            >>> deleted = node.execute("DELETE FROM person")
-            >>> loaded = node.load("backup.db")
-            >>> len(node.query("SELECT * FROM person"))
-            1
-        """
-        return load_backup(self._native, path)
+        if hook is not None and (not callable(hook)):
+            raise TypeError(f"hook must be a function or None, not {type(hook).__name__}")
+        self._tracer.hook.function = hook
 
     def lock(self, name: str, ttl: float | None = None, *, timeout: float | None = None) -> Lock:
         """Acquire a cluster-wide lock.
@@ -428,50 +188,6 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
                 return
             holder = None if fields is None else core.make_lock_holder(fields)
 
-    def migrate(
-        self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None
-    ) -> MigrationReport:
-        """Apply pending migrations. See docs/migrations.md.
-
-        Each migration is atomic and is applied once per cluster, even with concurrent callers. On
-        return, this node reads the new schema.
-
-        Args:
-            migrations: A folder of files such as ``0001_people.sql``, or a list of ``Migration``
-                objects or ``(version, name, SQL or synchronous function)`` tuples.
-            dry_run: Run the pending migrations in one local transaction, then roll back.
-            timeout: Seconds for each migration, and for waiting on another caller. By default a
-                migration runs as long as it makes progress, and the wait ends after 600 seconds.
-
-        Raises:
-            ConfigError: The migrations are unreadable, an applied one was changed or removed, or a
-                new one precedes an applied one.
-            TimeoutError: Another caller is still migrating (``TIMEOUT``).
-            Error: A migration fails. Earlier ones stay applied, and retrying is safe.
-
-        Examples:
-            >>> report = node.migrate([
-            ...     (1, "notes", "CREATE TABLE note(id INTEGER PRIMARY KEY)"),
-            ...     (2, "body", "ALTER TABLE note ADD COLUMN body TEXT"),
-            ... ])
-            >>> report.applied
-            (1, 2)
-        """
-        migrator, functions = start_migrator(self._native, migrations, dry_run, timeout)
-        try:
-            while isinstance((step := (migrator.next().wait())), tuple):
-                version, transaction = step
-                try:
-                    result = functions[version](Transaction._wrap(transaction))
-                    if isinstance(result, Awaitable):
-                        raise TypeError(f"migration {version} is async: use quorumlite.aio")
-                except ConflictError:
-                    if not migrator.prepare_retry().wait():
-                        raise
-            return MigrationReport(*map(tuple, step))
-        finally:
-            migrator.close().wait()
-
     def close(self) -> None:
         """Stop the node and release its directory.
 
@@ -503,12 +219,7 @@ class Node(DatabaseMethods, ClusterMethods, FeedMethods, Verbs):
 
     def __del__(self) -> None:
         native = getattr(self, "_native", None)
-        if (
-            native is not None
-            and self._owner is None
-            and (not native.forked)
-            and (not native.closed)
-        ):
+        if native is not None and (not native.forked) and (not native.closed):
             message = f"unclosed {self!r}; use 'node.close()' or 'with'"
             warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
 

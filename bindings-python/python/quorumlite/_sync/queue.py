@@ -11,7 +11,7 @@ from .._quorumlite import NativeQueuedWrite, Result
 
 @final
 class QueuedWrite(Handle[NativeQueuedWrite]):
-    """A write accepted by ``Node.enqueue``. It runs even if this object is discarded."""
+    """A write accepted by ``Database.enqueue``. It runs even if this object is discarded."""
 
     __slots__ = ()
     _CREATED_BY = "node.enqueue(sql)"
@@ -20,7 +20,7 @@ class QueuedWrite(Handle[NativeQueuedWrite]):
         """Wait for the write, then return its result or raise its error. This can be repeated.
 
         Raises:
-            Error: As for ``Node.execute``, except that the write is retried without a timeout.
+            Error: As for ``Database.execute``, except that the write is retried without a timeout.
         """
         return self._native.wait().wait()
 

@@ -5,54 +5,98 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Any, TypeVar, final, overload
 
+from .._enclosing import enter, leave
 from .._errors import Error
 from .._handle import Handle
-from .._quorumlite import NativeTransaction, Rows, TransactionResult
+from .._quorumlite import NativeTransaction, Row, Rows, TransactionResult
+from .._results import first_row, first_value
+from .._tracing import Tracer, listed
 from .._types import Params, Statement
 from .streams import RowStream
 
 if TYPE_CHECKING:
     from typing_extensions import Self
+_T = TypeVar("_T")
 _BLOCKING = True
 
 
 @final
 class Transaction(Handle[NativeTransaction]):
-    """An interactive transaction, created by ``Node.transaction``.
+    """An interactive transaction, created by ``Database.transaction``.
 
-    It is optimistic by default. Statements run on a local snapshot taken at the first one, see
-    the transaction's own writes, and block no other writer. At commit, the leader runs them again.
-    If any result differs, nothing is applied and ``ConflictError`` is raised; other writes that
-    change no result are not conflicts. ``rows_affected`` and ``last_insert_rowid`` are compared
-    only if read before the commit. After it, they hold the committed values.
+    By default its first statement waits for the write lock, which it holds until it ends. Its
+    statements see its own writes.
+
+    With ``mode="optimistic"``, which is the default on a dial-out replica, it runs on a local
+    snapshot and blocks no other writer. At commit, the leader runs its statements again. If any
+    result differs, nothing is applied and ``ConflictError`` is raised. ``rows_affected`` and
+    ``last_insert_rowid`` are compared only if read before the commit.
 
     ``with`` commits at the end of the block, or rolls back on an exception. Discarding the
     transaction or cancelling a statement also rolls back. A cancelled commit may still be applied.
     """
 
-    __slots__ = ("_finished", "_index")
+    __slots__ = ("_finished", "_index", "_tracer")
     _CREATED_BY = "node.transaction()"
     _finished: bool
     _index: int | None
+    _tracer: Tracer
 
     @classmethod
-    def _wrap(cls, native: NativeTransaction, owner: object = None) -> Self:
-        transaction = super()._wrap(native, owner)
+    def _of(cls, native: NativeTransaction, tracer: Tracer) -> Self:
+        transaction = cls._wrap(native)
+        transaction._tracer = tracer
         transaction._finished = False
         transaction._index = None
         return transaction
 
-    def query(self, sql: str, params: Params = None) -> Rows:
-        """Run a query that sees this transaction's writes.
+    @overload
+    def query(self, sql: str, params: Params = None, *, row_type: None = None) -> Rows: ...
+
+    @overload
+    def query(self, sql: str, params: Params = None, *, row_type: type[_T]) -> list[_T]: ...
+
+    def query(
+        self, sql: str, params: Params = None, *, row_type: type[_T] | None = None
+    ) -> Rows | list[_T]:
+        """Run a query that sees this transaction's writes, as ``Database.query`` does.
 
         Raises:
             ProgrammingError: The SQL or its parameters are invalid.
             ForbiddenError: The statement writes.
             BusyError: The transaction exceeded its idle or total timeout.
         """
-        return self._native.query(sql, params, _BLOCKING).wait()
+        with self._tracer.trace(sql):
+            rows = self._native.query(sql, params, _BLOCKING).wait()
+        return rows if row_type is None else rows.as_type(row_type)
+
+    @overload
+    def query_one(
+        self, sql: str, params: Params = None, *, row_type: None = None
+    ) -> Row | None: ...
+
+    @overload
+    def query_one(self, sql: str, params: Params = None, *, row_type: type[_T]) -> _T | None: ...
+
+    def query_one(
+        self, sql: str, params: Params = None, *, row_type: type[_T] | None = None
+    ) -> Row | _T | None:
+        """Run a query and return its first row, or ``None`` if there is none.
+
+        Raises:
+            Error: As for ``query``.
+        """
+        return first_row(self.query(sql, params), row_type)
+
+    def query_value(self, sql: str, params: Params = None) -> Any:
+        """Run a query and return the first column of its first row, or ``None`` without a row.
+
+        Raises:
+            Error: As for ``query``.
+        """
+        return first_value(self.query(sql, params))
 
     def query_stream(self, sql: str, params: Params = None) -> RowStream:
         """Stream a result of any size that includes this transaction's writes.
@@ -63,7 +107,8 @@ class Transaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        return RowStream._wrap(self._native.query_stream(sql, params).wait(), self)
+        with self._tracer.trace(sql):
+            return RowStream._wrap(self._native.query_stream(sql, params).wait(), self)
 
     def execute(self, sql: str, params: Params = None) -> TransactionResult:
         """Run one write. After a failed statement the transaction continues as in SQLite.
@@ -74,7 +119,8 @@ class Transaction(Handle[NativeTransaction]):
             ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
             BusyError: The write lock was not free in time, or the transaction took too long.
         """
-        return self._native.execute(sql, params, _BLOCKING).wait()
+        with self._tracer.trace(sql):
+            return self._native.execute(sql, params, _BLOCKING).wait()
 
     def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, each given as ``"sql"`` or ``("sql", params)``.
@@ -82,7 +128,20 @@ class Transaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``execute``.
         """
-        return self._native.execute_batch(statements).wait()
+        statements = listed(statements)
+        with self._tracer.trace_batch(statements):
+            return self._native.execute_batch(statements).wait()
+
+    def execute_many(self, sql: str, rows: Iterable[Params]) -> TransactionResult:
+        """Run ``sql`` once with each of ``rows`` as its parameters, atomically.
+
+        It takes the write lock. The result has the total of the changed rows, and no ``rows``.
+
+        Raises:
+            Error: As for ``execute``.
+        """
+        with self._tracer.trace(sql):
+            return self._native.execute_many(sql, rows).wait()
 
     @contextmanager
     def savepoint(self) -> Iterator[None]:
@@ -109,10 +168,11 @@ class Transaction(Handle[NativeTransaction]):
         Raises:
             ConflictError: Another write changed a result. Nothing was applied: retry.
             IntegrityError: A deferred foreign key is violated.
-            TimeoutError: The deadline passed; ``code`` says whether it may still be applied.
+            TimeoutError: The deadline passed; check ``maybe_applied``.
         """
         self._finished = True
-        self._index = self._native.commit().wait()
+        with self._tracer.trace("COMMIT"):
+            self._index = self._native.commit().wait()
         return self._index
 
     def rollback(self) -> None:
@@ -125,10 +185,17 @@ class Transaction(Handle[NativeTransaction]):
         """The commit's log index, or ``None`` before the commit."""
         return self._index
 
+    @property
+    def database(self) -> str:
+        """The name of its database."""
+        return self._tracer.database
+
     def __enter__(self) -> Self:
+        enter(self._native)
         return self
 
     def __exit__(self, exc_type: object, exc: object, traceback: object) -> None:
+        leave(self._native)
         if self._finished or self._native.forked:
             return
         if exc_type is None:

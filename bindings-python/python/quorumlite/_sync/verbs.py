@@ -1,5 +1,5 @@
 # @generated from _async/verbs.py by scripts/generate_sync.py.
-"""The methods of ``Node`` that only call the method of the same name in the core."""
+"""The methods that only call the method of the same name in the core."""
 
 from __future__ import annotations
 
@@ -12,7 +12,51 @@ from .._generated import ContentHash, FeedInfo, LockHolder, Member, Rights, Toke
 from .._handle import Handle
 
 
-class Verbs(Handle[_quorumlite.NativeNode]):
+class DatabaseVerbs(Handle[_quorumlite.NativeNode]):
+    """A base class of ``Database``."""
+
+    __slots__ = ()
+
+    def drop_feed(self, name: str) -> None:
+        """Deletes the feed ``name`` and its records. Its consumers fail with ``CONFIG_FEED_UNKNOWN``.
+
+        Raises:
+            Error: ``ConfigError`` (``CONFIG_FEED_UNKNOWN``) if there is no such feed. Otherwise as
+                ``Database.execute``.
+        """
+        _quorumlite.drop_feed(self._native, name).wait()
+
+    def resume_feed(self, name: str) -> None:
+        """Lets a cluster that was restored from a backup send the webhook of the feed ``name``.
+
+        Raises:
+            Error: As ``Database.drop_feed``.
+        """
+        _quorumlite.resume_feed(self._native, name).wait()
+
+    def feeds(self) -> list[FeedInfo]:
+        """Lists the feeds of this handle's database by name. The answer is as fresh as this
+        handle's reads.
+
+        Raises:
+            Error: As ``Database.query``.
+        """
+        result = _quorumlite.feeds(self._native).wait()
+        return [*map(_generated.make_feed_info, result)]
+
+    def flush(self, timeout: float | None = None) -> None:
+        """Waits until every write queued so far for this database has succeeded or failed.
+
+        Durations are in seconds.
+
+        Raises:
+            Error: ``TimeoutError`` (``TIMEOUT``) if some are still pending, which does not cancel
+                them; ``ClosedError``.
+        """
+        _quorumlite.flush(self._native, timeout).wait()
+
+
+class NodeVerbs(Handle[_quorumlite.NativeNode]):
     """A base class of ``Node``."""
 
     __slots__ = ()
@@ -22,7 +66,7 @@ class Verbs(Handle[_quorumlite.NativeNode]):
         has only those of its token. The answer is as fresh as this handle's reads.
 
         Raises:
-            Error: As ``Node.query``.
+            Error: As ``Database.query``.
         """
         result = _quorumlite.databases(self._native).wait()
         return cast("list[str]", result)
@@ -37,36 +81,9 @@ class Verbs(Handle[_quorumlite.NativeNode]):
 
         Raises:
             Error: ``ConfigError`` if there is no such database (``CONFIG_DATABASE_UNKNOWN``), or
-                for ``main`` (``CONFIG_INVALID``); otherwise as ``Node.execute``.
+                for ``main`` (``CONFIG_INVALID``); otherwise as ``Database.execute``.
         """
         _quorumlite.drop_database(self._native, name).wait()
-
-    def drop_feed(self, name: str) -> None:
-        """Deletes the feed ``name`` and its records. Its consumers fail with ``CONFIG_FEED_UNKNOWN``.
-
-        Raises:
-            Error: ``ConfigError`` (``CONFIG_FEED_UNKNOWN``) if there is no such feed. Otherwise as
-                ``Node.execute``.
-        """
-        _quorumlite.drop_feed(self._native, name).wait()
-
-    def resume_feed(self, name: str) -> None:
-        """Lets a cluster that was restored from a backup send the webhook of the feed ``name``.
-
-        Raises:
-            Error: As ``Node.drop_feed``.
-        """
-        _quorumlite.resume_feed(self._native, name).wait()
-
-    def feeds(self) -> list[FeedInfo]:
-        """Lists the feeds of this handle's database by name. The answer is as fresh as this
-        handle's reads.
-
-        Raises:
-            Error: As ``Node.query``.
-        """
-        result = _quorumlite.feeds(self._native).wait()
-        return [*map(_generated.make_feed_info, result)]
 
     def suspend(self) -> None:
         """Disconnects the node from its cluster until ``Node.resume``, for example while a mobile
@@ -100,7 +117,7 @@ class Verbs(Handle[_quorumlite.NativeNode]):
 
         Raises:
             Error: ``ConfigError`` (``CONFIG_INVALID``) if the name is not 1 to 255 bytes long.
-                Otherwise as ``Node.query``.
+                Otherwise as ``Database.query``.
         """
         result = _quorumlite.lock_holder(self._native, name).wait()
         return None if result is None else _generated.make_lock_holder(result)
@@ -219,9 +236,9 @@ class Verbs(Handle[_quorumlite.NativeNode]):
         databases: Sequence[str] | None = None,
     ) -> str:
         """Returns a value for the option ``token``, with which one device can replicate ``databases``,
-        and learns nothing about others. By default that is only this handle's database. In a
-        name, ``*`` stands for any text, and never matches ``main``. The cluster keeps only the
-        token's hash, so it cannot be shown again.
+        and learns nothing about others. By default that is only the database that this node was
+        opened with. In a name, ``*`` stands for any text, and never matches ``main``. The cluster
+        keeps only the token's hash, so it cannot be shown again.
 
         ``name`` has 1 to 64 characters from ``a-z A-Z 0-9 . _ -``. If it exists, its token is
         replaced and the device keeps its outbox. ``expires`` is the lifetime from now; by default
@@ -232,7 +249,7 @@ class Verbs(Handle[_quorumlite.NativeNode]):
 
         Raises:
             Error: ``ConfigError`` (``CONFIG_INVALID``) for an invalid name, lifetime or list, or a
-                node without a secret or certificates. Otherwise as ``Node.execute``; after an
+                node without a secret or certificates. Otherwise as ``Database.execute``; after an
                 unknown outcome, call it again.
         """
         result = _quorumlite.issue_token(self._native, name, rights, expires, databases).wait()
@@ -245,7 +262,7 @@ class Verbs(Handle[_quorumlite.NativeNode]):
 
         Raises:
             Error: ``ConfigError`` (``CONFIG_INVALID``) if there is no such token. Otherwise as
-                ``Node.execute``.
+                ``Database.execute``.
         """
         _quorumlite.revoke_token(self._native, name).wait()
 
@@ -254,18 +271,7 @@ class Verbs(Handle[_quorumlite.NativeNode]):
         handle's reads.
 
         Raises:
-            Error: As ``Node.query``.
+            Error: As ``Database.query``.
         """
         result = _quorumlite.tokens(self._native).wait()
         return [*map(_generated.make_token_info, result)]
-
-    def flush(self, timeout: float | None = None) -> None:
-        """Waits until every write queued so far for this database has succeeded or failed.
-
-        Durations are in seconds.
-
-        Raises:
-            Error: ``TimeoutError`` (``TIMEOUT``) if some are still pending, which does not cancel
-                them; ``ClosedError``.
-        """
-        _quorumlite.flush(self._native, timeout).wait()

@@ -10,7 +10,9 @@ from django.db.backends.sqlite3 import base as sqlite3  # type: ignore[import-un
 from django.utils.asyncio import async_unsafe  # type: ignore[import-untyped]
 
 from .. import dbapi2
+from .._async.database import AsyncDatabase
 from .._driver import NODE_OPTIONS
+from .._sync.database import Database
 from . import _nodes
 from .client import DatabaseClient
 from .creation import DatabaseCreation
@@ -30,8 +32,12 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
             raise ImproperlyConfigured('choose one of the node\'s databases with the option "db"')
         options = dict(conn_params)
         database: Any = os.fspath(options.pop("database"))
+        if isinstance(options.get("db"), (Database, AsyncDatabase)):
+            database = options.pop("db")
         # A private database in memory, or a file: URI, lasts only as long as its connection.
-        if database != ":memory:" and (not database.startswith("file:") or self.is_in_memory_db()):
+        elif database != ":memory:" and (
+            not database.startswith("file:") or self.is_in_memory_db()
+        ):
             ours = {name: options.pop(name) for name in NODE_OPTIONS & options.keys()}
             database = _nodes.opened(database, timeout=options.pop("node_timeout", None), **ours)
         connection = dbapi2.connect(database, **options)

@@ -168,6 +168,9 @@ public enum ErrorCode {
     /// The idempotency key belongs to an applied write with different SQL or parameters; this
     /// write was not applied.
     public static let `configKeyReused` = "CONFIG_KEY_REUSED"
+    /// A write through the database was called within a transaction that holds its write lock,
+    /// so each would have waited for the other. The write was not sent.
+    public static let `configDeadlock` = "CONFIG_DEADLOCK"
     /// A transaction or one of its streams was used after the commit or rollback.
     public static let `configTransactionOver` = "CONFIG_TRANSACTION_OVER"
     /// The store has no backup, none for that index or time, or backups of several clusters or

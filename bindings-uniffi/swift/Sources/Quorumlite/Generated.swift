@@ -92,7 +92,7 @@ public enum TransactionMode: String, Sendable, Hashable, CaseIterable {
     /// conflict if a concurrent write has changed what the transaction read until then.
     case deferred
     /// Like BEGIN IMMEDIATE: the first statement waits for the write lock, so that no other
-    /// write can conflict. Use it if conflicts are likely or costly.
+    /// write can conflict.
     case immediate
 
     var native: QuorumliteFFI.TransactionMode {
@@ -116,7 +116,7 @@ public enum TransactionMode: String, Sendable, Hashable, CaseIterable {
 public enum BackupFormat: String, Sendable, Hashable, CaseIterable {
     /// A plain SQLite file, which can also be opened without write access.
     case sqlite
-    /// A SQL script, for the `sqlite3` shell or `Node.executeScriptFile`.
+    /// A SQL script, for the `sqlite3` shell or `Database.executeScriptFile`.
     case sql
 
     var native: QuorumliteFFI.BackupFormat {
@@ -173,8 +173,9 @@ public struct Config: Sendable, Hashable {
     /// How long opening waits for the node to join and be ready, and the default timeout of
     /// every call. The default is 10 seconds and the maximum is one day. Given in seconds.
     public var timeout: TimeInterval?
-    /// The consistency level of reads that do not specify one.
-    public var consistency: Consistency
+    /// The consistency level of reads that do not specify one. The default is `acknowledged`,
+    /// which needs a majority of the cluster, or `session` on a dial-out replica.
+    public var consistency: Consistency?
     /// The size in bytes that the Raft log may reach before its applied and durable entries are
     /// purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
     /// used.
@@ -300,7 +301,7 @@ public struct Config: Sendable, Hashable {
         insecure: Bool = false,
         role: Role = .voter,
         timeout: TimeInterval? = nil,
-        consistency: Consistency = .session,
+        consistency: Consistency? = nil,
         maxLogBytes: UInt64? = nil,
         checkInterval: TimeInterval? = nil,
         failureDomain: String? = nil,
@@ -853,7 +854,7 @@ public struct FeedInfo: Sendable, Hashable {
     /// The URL to which the cluster sends the changes, or `nil` if the application consumes
     /// them.
     public let webhookUrl: String?
-    /// Whether the webhook is paused after a restore. See `Node.resumeFeed`.
+    /// Whether the webhook is paused after a restore. See `Database.resumeFeed`.
     public let paused: Bool
     /// Why this node's last attempt to send the webhook failed, if it did.
     public let error: String?

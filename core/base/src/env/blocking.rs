@@ -28,7 +28,7 @@ pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Rece
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    run(work).await.unwrap_or_else(|error| Err(Error::closed().with_source(error)))
+    run(work).await.unwrap_or_else(|error| Err(Error::interrupted().with_source(error)))
 }
 
 /// Not generic, so that tokio's code for a task is compiled only once.

@@ -429,6 +429,12 @@ error_codes! {
         /// Use a unique key for each write.
         ConfigKeyReused = "CONFIG_KEY_REUSED",
 
+        /// A write through the database was called within a transaction that holds its write lock,
+        /// so each would have waited for the other. The write was not sent.
+        ///
+        /// Write through the transaction, or after it has ended.
+        ConfigDeadlock = "CONFIG_DEADLOCK",
+
         /// A transaction or one of its streams was used after the commit or rollback.
         ///
         /// Begin another one.

@@ -98,6 +98,18 @@ impl Error {
         Error::new(ErrorCode::Closed, "the node is closed; open the directory again to use it")
     }
 
+    /// The error of work that a panic or the end of the runtime has stopped at an unknown point.
+    #[doc(hidden)]
+    pub fn interrupted() -> Self {
+        Error::closed().with_effect(Effect::Unknown)
+    }
+
+    /// Marks the error of a call that may have changed data, and would do so again if repeated.
+    #[doc(hidden)]
+    pub fn after_changes(self) -> Self {
+        self.with_effect(Effect::Unknown).with_retryable(false)
+    }
+
     /// Sets whether the same call may succeed later.
     pub fn with_retryable(mut self, retryable: bool) -> Self {
         self.0.retryable = retryable;
@@ -222,7 +234,7 @@ impl Error {
         self.0.statement
     }
 
-    /// Whether the same call may succeed later without any change.
+    /// Whether the same call can safely be repeated, and may then succeed.
     pub fn retryable(&self) -> bool {
         self.0.retryable
     }
@@ -232,8 +244,8 @@ impl Error {
         self.0.leader.as_deref()
     }
 
-    /// Whether the failed write was or may still be applied, so that sending it again without an
-    /// idempotency key could apply it twice.
+    /// Whether the failed write, or a part of it, was or may still be applied, so that sending it
+    /// again without an idempotency key could apply it twice.
     pub fn maybe_applied(&self) -> bool {
         self.0.effect == Effect::Unknown
             || matches!(

@@ -255,7 +255,7 @@ impl Shell {
 
     pub fn use_database(&mut self, name: &str) -> Result<(), Failure> {
         let node = self.wait(self.connection.node.database(name))?;
-        self.replace_session(node, self.options.clone())?;
+        self.replace_session(node.node(), self.options.clone())?;
         self.database = Some(name.to_owned());
         Ok(())
     }

@@ -69,7 +69,7 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     let interrupts = connection.threads.block_on(async { Interrupts::new() })?;
     let session = connection.node.session(options.clone())?;
     let mut shell = Shell {
-        consistency: consistency.unwrap_or_default(),
+        consistency: consistency.unwrap_or(Consistency::Session),
         node: connection.node.clone(),
         database: None,
         session,

@@ -80,10 +80,7 @@ pub struct Config {
     #[doc(hidden)]
     pub has_timeout: bool,
     #[doc(hidden)]
-    pub consistency: Consistency,
-    /// Whether a URL has set `consistency`, which then also applies to drivers.
-    #[doc(hidden)]
-    pub has_url_consistency: bool,
+    pub consistency: Option<Consistency>,
     pub(crate) max_database_bytes: Option<u64>,
     pub(crate) max_log_bytes: u64,
     pub(crate) check_interval: Duration,
@@ -203,9 +200,10 @@ impl Config {
         self
     }
 
-    /// The consistency level of reads that do not specify one.
+    /// The consistency level of reads that do not specify one. The default is `acknowledged`, which
+    /// needs a majority of the cluster, or `session` on a dial-out replica.
     pub fn consistency(mut self, consistency: Consistency) -> Self {
-        self.consistency = consistency;
+        self.consistency = Some(consistency);
         self
     }
 
@@ -489,8 +487,7 @@ impl Config {
             voters: None,
             timeout: Duration::from_secs(10),
             has_timeout: false,
-            consistency: Consistency::Session,
-            has_url_consistency: false,
+            consistency: None,
             max_database_bytes: None,
             max_log_bytes: 32 * 1024 * 1024,
             check_interval: Duration::from_secs(24 * 3600),

@@ -1,7 +1,7 @@
 //! Webhooks: the leader sends a feed's records to an HTTP endpoint (`docs/webhooks.md`).
 //!
 //! This module builds and posts the requests, and `crate::feeds` decides what to send.
-//! `Node::create_feed` calls [`validate`].
+//! `Database::create_feed` calls [`validate`].
 
 #[cfg(feature = "webhooks")]
 mod body;

@@ -205,7 +205,9 @@ impl Writes {
         let attempts = self.attempt(database, &writes, &mut unknown, deadline).await;
         let mut results = match attempts {
             Ok(results) if results.len() == writes.len() => results,
-            Ok(_) => vec![Err(codec::malformed("the results of writes")); writes.len()],
+            Ok(_) => {
+                vec![Err(codec::malformed("the results of writes").after_changes()); writes.len()]
+            }
             Err(error) => return vec![Err(error); writes.len()],
         };
         self.replica.memory().read_lease.require(results.iter().map(log_index).max().unwrap_or(0));

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
-use quorumlite::{Error, ErrorKind, LoadOptions, Node, Upload, WriteOptions};
+use quorumlite::{Database, Error, ErrorKind, LoadOptions, Upload, WriteOptions};
 use serde_json::{Value, json};
 
 use crate::cluster::catch_up;
@@ -63,7 +63,7 @@ pub async fn boot(
 /// Stages the whole body, and checks for a quorum while a 503 response is still safe.
 async fn receive(
     state: &AppState,
-    node: &Node,
+    node: &Database,
     flags: &Flags,
     body: Body,
 ) -> Result<Upload, ApiError> {
@@ -120,7 +120,7 @@ fn interrupted(error: &Error) -> ApiError {
 }
 
 /// The load is already applied, so a failure here must not fail the request.
-async fn warnings(node: &Node) -> Option<Vec<String>> {
+async fn warnings(node: &Database) -> Option<Vec<String>> {
     match node.load_warnings().await {
         Ok(warnings) => (!warnings.is_empty()).then_some(warnings),
         Err(error) => Some(vec![format!("cannot compare the schema with the settings: {error}")]),

@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use quorumlite::{Consistency, Error, ErrorCode, Node, ReadOptions};
+use quorumlite::{Consistency, Database, Error, ErrorCode, ReadOptions};
 use serde_json::{Map, Value, json};
 
 use super::generated;
@@ -37,13 +37,13 @@ pub async fn ready(State(state): State<AppState>, flags: Flags) -> Result<&'stat
 
 /// Waits, up to the flag `timeout`, until the replica has every acknowledged write. Fails without
 /// a quorum, once the node's read lease has expired.
-pub async fn catch_up(node: &Node, flags: &Flags) -> Result<(), ApiError> {
+pub async fn catch_up(database: &Database, flags: &Flags) -> Result<(), ApiError> {
     let options = ReadOptions {
         consistency: Some(Consistency::Acknowledged),
         timeout: flags.duration("timeout")?,
         ..ReadOptions::default()
     };
-    node.query_with("SELECT 1".into(), options).await?;
+    database.query_with("SELECT 1".into(), options).await?;
     Ok(())
 }
 

@@ -53,7 +53,7 @@ impl Admission {
         {
             // The name that `databases::choose` will use.
             let flags = Flags::from_request_parts(&mut head, &()).await?;
-            database = Some(flags.get("db").unwrap_or(self.state.node.database_name()).to_owned());
+            database = Some(flags.get("db").unwrap_or(self.state.node.name()).to_owned());
         }
         let grant = self
             .auth

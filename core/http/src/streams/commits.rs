@@ -7,7 +7,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use axum::response::sse::Event;
 use futures_util::{StreamExt, stream};
-use quorumlite::{Change, Commit, Error, ErrorCode, Node, Value};
+use quorumlite::{Change, Commit, Database, Error, ErrorCode, Value};
 use serde_json::json;
 
 use super::feeds::find;
@@ -55,7 +55,7 @@ pub async fn changes(
 }
 
 struct Cursor {
-    node: Node,
+    node: Database,
     name: String,
     /// The last position that was sent or skipped.
     after: u64,

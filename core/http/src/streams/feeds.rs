@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
-use quorumlite::{Error, ErrorCode, FeedInfo, FeedOptions, Node, Webhook, WebhookFormat};
+use quorumlite::{Database, Error, ErrorCode, FeedInfo, FeedOptions, Webhook, WebhookFormat};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -98,10 +98,10 @@ pub async fn resume_webhook(
     Ok(databases::choose(&state, &flags).await?.resume_feed(&name).await?)
 }
 
-/// The feed `name` of the database of `node`, on the local replica.
-pub(super) fn find(node: &Node, name: &str) -> Result<FeedInfo, Error> {
-    let mut all = node.status()?.feeds.into_iter();
-    let feed = all.find(|feed| feed.name == name && feed.database == node.database_name());
+/// The feed `name` of `database`, on the local replica.
+pub(super) fn find(database: &Database, name: &str) -> Result<FeedInfo, Error> {
+    let mut all = database.node().status()?.feeds.into_iter();
+    let feed = all.find(|feed| feed.name == name && feed.database == database.name());
     feed.ok_or_else(|| {
         Error::new(ErrorCode::ConfigFeedUnknown, format!("there is no feed {name:?}"))
     })

@@ -168,7 +168,7 @@ async fn the_status_is_503_only_if_nothing_was_applied() {
     let server = start().await;
     let slow = format!("{NUMBERS} SELECT count(*) FROM c");
     let options = TransactionOptions {
-        mode: TransactionMode::Immediate,
+        mode: Some(TransactionMode::Immediate),
         idle_timeout: Duration::from_secs(60),
         ..TransactionOptions::default()
     };

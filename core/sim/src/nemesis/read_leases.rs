@@ -9,7 +9,7 @@ use std::sync::mpsc;
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-use quorumlite::{Consistency, Statement, TransactionOptions};
+use quorumlite::{Consistency, Statement, TransactionMode, TransactionOptions};
 
 use super::admin::{TIMEOUT, admin_call};
 use super::members::any_machine;
@@ -136,7 +136,9 @@ fn repeat_with_key(holder: usize, writer: usize) {
                 let result = Client::new(writer, node).write_with_key(increment, key).await.ok()?;
                 return Some(workloads::numbers(&result.rows).pop());
             }
-            let transaction = node.begin(TransactionOptions { key, ..Default::default() }).ok()?;
+            let mode = Some(TransactionMode::Optimistic);
+            let transaction =
+                node.begin(TransactionOptions { key, mode, ..Default::default() }).ok()?;
             match transaction.execute(counter::INCREMENT, ()).await {
                 Ok(result) => _ = seen.send(workloads::numbers(result.rows())[0]),
                 Err(error) => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite::{
-    Consistency, ErrorKind, ExecuteResult, Node, ReadOptions, Result, Rows, Statement,
+    Consistency, Database, ErrorKind, ExecuteResult, Node, ReadOptions, Result, Rows, Statement,
     TransactionMode, TransactionOptions, WriteOptions,
 };
 
@@ -43,7 +43,7 @@ pub fn mode() -> TransactionMode {
 /// Random options for a read-write transaction.
 pub fn transaction() -> TransactionOptions {
     let mode = if rng::one_in(2) { mode() } else { TransactionMode::Optimistic };
-    TransactionOptions { mode, timeout: Some(timeout()), ..Default::default() }
+    TransactionOptions { mode: Some(mode), timeout: Some(timeout()), ..Default::default() }
 }
 
 /// The first column.
@@ -57,7 +57,8 @@ pub async fn random_pause() {
 }
 
 impl Client {
-    pub fn new(machine: usize, node: Node) -> Client {
+    pub fn new(machine: usize, database: impl Into<Database>) -> Client {
+        let node = database.into().node();
         Client { node, seen: Arc::default(), machine, expected: &[] }
     }
 

@@ -27,7 +27,7 @@ impl Connection {
     /// Begins a transaction in `mode`, with random options.
     pub async fn begin(client: &Client, mode: TransactionMode) -> Result<Connection> {
         if rng::one_in(4) {
-            let options = TransactionOptions { mode, ..client::transaction() };
+            let options = TransactionOptions { mode: Some(mode), ..client::transaction() };
             return client.node.begin(options).map(Connection::Native);
         }
         let (begin, transaction_mode) = match mode {

@@ -119,7 +119,7 @@ impl Interface {
 
     async fn transact_natively(&self, mode: TransactionMode, sql: &str) -> Answer {
         let consistency = Some(self.level);
-        let options = TransactionOptions { mode, consistency, ..client::transaction() };
+        let options = TransactionOptions { mode: Some(mode), consistency, ..client::transaction() };
         let work = async {
             let transaction = self.client.node.begin(options)?;
             let numbers = client::numbers(transaction.execute(sql, ()).await?.rows());
@@ -173,7 +173,7 @@ impl Interface {
     }
 
     fn describe(&self, kind: &str, sql: &str) -> String {
-        format!("{kind} on {}: {sql:.60}", self.client.node.database_name())
+        format!("{kind} on {}: {sql:.60}", self.client.node.name())
     }
 
     fn check_error(&self, error: &rusqlite::Error) {
@@ -194,7 +194,7 @@ async fn decide_to_commit() -> bool {
 /// Opens a driver's connection, which sometimes changes the database's journal mode.
 async fn connect(client: &Client, consistency: Consistency) -> Option<Connection> {
     let mount = process::core(client).ok()?.reads.pool.mount().clone();
-    let path = mount.path(client.node.database_name());
+    let path = mount.path(client.node.name());
     let open = move || {
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let connection = pages::allow(Connection::open_with_flags_and_vfs(path, flags, VFS_NAME))?;

@@ -63,7 +63,8 @@ async fn write(client: &Client, number: usize, lock: &Lock, commits: &Notify) ->
     match (fence, rng::one_in(3)) {
         (None, true) => Ok(client.node.execute_batch([lock.guard(), sql]).await?[0].index),
         (None, false) => {
-            let options = TransactionOptions { mode: client::mode(), ..client::transaction() };
+            let options =
+                TransactionOptions { mode: Some(client::mode()), ..client::transaction() };
             let transaction = client.node.begin(options)?;
             transaction.execute_batch([lock.guard(), sql]).await?;
             commits.notify_one();

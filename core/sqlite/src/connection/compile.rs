@@ -12,7 +12,10 @@ use crate::guards::allow_list::Unlisted;
 use crate::guards::{stored_like, vector_tables};
 use crate::policy::{Policy, Scope};
 use crate::prepared::Prepared;
-use crate::sql::{INSPECTING_PRAGMAS, Pragma, begins_with, only_statement, reads_pragma_table};
+use crate::sql::{
+    INSPECTING_PRAGMAS, LimitedChange, Pragma, begins_with, only_statement, quote,
+    reads_pragma_table,
+};
 use crate::{memory, settings, stack};
 
 /// Longer SQL is not cached.
@@ -144,12 +147,22 @@ impl Connection {
         Ok(self.hooks.unlisted.get_or_init(|| unlisted))
     }
 
+    /// The equivalent of `sql` that this build of SQLite accepts, if it is a [`LimitedChange`].
+    fn without_limit(&mut self, sql: &str) -> Result<Option<String>> {
+        let Some(change) = LimitedChange::of(sql) else { return Ok(None) };
+        self.check_schema()?;
+        let key = self.trusted(|this| row_key(&this.sqlite, &change)).map_err(convert)?;
+        Ok(key.and_then(|key| change.rewrite(&key)))
+    }
+
     pub(crate) fn compile(&mut self, sql: &str) -> Result<Prepared> {
         let is_remote = self.hooks.policy.get().is_remote();
         if is_remote {
             self.unlisted()?.check_text(sql)?;
         }
         stored_like::check(&self.sqlite, sql)?;
+        let rewritten = self.without_limit(sql)?;
+        let sql = rewritten.as_deref().unwrap_or(sql);
         let compile = || {
             self.hooks.access.replace(Some(Access::default()));
             // SAFETY: every statement is dropped before the connection.
@@ -178,13 +191,38 @@ impl Connection {
     }
 }
 
+/// The columns that identify a row of the table of `change`, as SQL. A view has none.
+fn row_key(
+    sqlite: &rusqlite::Connection,
+    change: &LimitedChange<'_>,
+) -> rusqlite::Result<Option<String>> {
+    let Some((schema, table)) = change.table() else { return Ok(None) };
+    let mut list = sqlite.prepare_cached("SELECT name, pk > 0 FROM pragma_table_xinfo(?, ?)")?;
+    let columns = list.query_map((table, schema), |row| Ok((row.get(0)?, row.get(1)?)))?;
+    let columns: Vec<(String, bool)> = columns.collect::<rusqlite::Result<_>>()?;
+
+    // A column hides the rowid under its own name. If the table is missing, SQLite will say so.
+    let is_free = |alias: &&str| !columns.iter().any(|(name, _)| name.eq_ignore_ascii_case(alias));
+    let Some(rowid) = ["rowid", "_rowid_", "oid"].into_iter().find(is_free) else {
+        return Ok(None);
+    };
+    if columns.is_empty()
+        || sqlite.prepare(&format!("SELECT {rowid} FROM {}", change.target())).is_ok()
+    {
+        return Ok(Some(rowid.to_owned()));
+    }
+    let primary_key = columns.iter().filter(|(_, is_key)| *is_key).map(|(name, _)| quote(name));
+    Ok(Some(Vec::from_iter(primary_key).join(", ")).filter(|key| !key.is_empty()))
+}
+
 /// Many PRAGMAs act when they are compiled, and SQLite never compiles an EXPLAIN again. The check
-/// of an ALTER TABLE depends on the schema.
+/// of an ALTER TABLE depends on the schema, and so does the text of a [`LimitedChange`].
 fn may_cache(sql: &str, access: &Access) -> bool {
     sql.len() <= MAX_CACHED_BYTES
         && access.pragma.is_none()
         && access.altered.is_none()
         && !trusts_cached_schema(sql)
+        && LimitedChange::of(sql).is_none()
 }
 
 /// Whether SQLite may answer `sql` from its cached schema, without checking that this is current.

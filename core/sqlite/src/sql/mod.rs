@@ -2,11 +2,13 @@
 
 mod classify;
 mod iterdump;
+mod limited_change;
 mod pragma;
 mod script;
 mod split;
 
 pub use classify::*;
+pub(crate) use limited_change::LimitedChange;
 pub use pragma::*;
 pub use quorumlite_base::sql::*;
 pub use script::*;

@@ -1,4 +1,4 @@
-//! [`Node::load`](crate::Node::load): checks a private copy of the file, and then replaces the
+//! [`Database::load`](crate::Database::load): checks a private copy of the file, and then replaces the
 //! pages of the database with it in one transaction.
 
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ pub struct LoadOptions {
     pub cancel: Option<Cancel>,
 }
 
-/// See [`Node::load`](crate::Node::load).
+/// See [`Database::load`](crate::Database::load).
 pub(crate) fn load(
     node: &Backend,
     path: PathBuf,

@@ -1,4 +1,4 @@
-//! [`Node::backup`](crate::Node::backup).
+//! [`Database::backup`](crate::Database::backup).
 
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ pub enum BackupFormat {
     #[default]
     Sqlite,
     /// A SQL script, for the `sqlite3` shell or
-    /// [`Node::execute_script_file`](crate::Node::execute_script_file).
+    /// [`Database::execute_script_file`](crate::Database::execute_script_file).
     Sql,
 }
 
@@ -41,9 +41,9 @@ pub struct BackupOptions {
     pub overwrite: bool,
     /// Runs `VACUUM` on the copy to remove free pages. This needs disk space for two copies.
     pub vacuum: bool,
-    /// Compresses with gzip. [`Node::load`](crate::Node::load),
+    /// Compresses with gzip. [`Database::load`](crate::Database::load),
     /// [`Config::import_file`](crate::Config::import_file) and
-    /// [`Node::execute_script_file`](crate::Node::execute_script_file) accept compressed files.
+    /// [`Database::execute_script_file`](crate::Database::execute_script_file) accept compressed files.
     pub compress: bool,
     /// For [`BackupFormat::Sql`]: `LIKE` patterns that select tables and views, with their indexes
     /// and triggers. Empty selects all.
@@ -96,7 +96,7 @@ pub(super) struct Job {
     on_progress: Box<dyn Fn(BackupProgress) + Send>,
 }
 
-/// See [`Node::backup`](crate::Node::backup).
+/// See [`Database::backup`](crate::Database::backup).
 pub(crate) async fn backup(
     node: &Backend,
     path: PathBuf,

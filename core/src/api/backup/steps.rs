@@ -20,7 +20,7 @@ use super::make::{BackupOptions, BackupProgress, BackupStep, BackupSummary, Job}
 use super::scratch::Scratch;
 use crate::backend::Backend;
 
-/// A backup in progress, from [`Node::begin_backup`](crate::Node::begin_backup). Dropping it
+/// A backup in progress, from [`Database::begin_backup`](crate::Database::begin_backup). Dropping it
 /// cancels it and removes its files.
 pub struct Backup {
     steps: Mutex<BoxStream<'static, Result<BackupStep>>>,
@@ -37,7 +37,7 @@ enum State {
 }
 
 impl Backup {
-    /// See [`Node::begin_backup`](crate::Node::begin_backup).
+    /// See [`Database::begin_backup`](crate::Database::begin_backup).
     pub(crate) fn new(node: &Backend, path: Option<PathBuf>, options: BackupOptions) -> Backup {
         let cancel = node.cancel_with(&options.cancel);
         let node = node.clone();
@@ -54,7 +54,7 @@ impl Backup {
     /// Waits for the next step. [`BackupStep::Done`] and errors repeat on later calls. Cancel safe.
     ///
     /// # Errors
-    /// As [`Node::backup`](crate::Node::backup).
+    /// As [`Database::backup`](crate::Database::backup).
     pub async fn next(&self) -> Result<BackupStep> {
         let next = async { self.steps.lock().await.next().await };
         let next = async { next.await.unwrap_or_else(|| Err(Error::closed())) };

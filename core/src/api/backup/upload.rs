@@ -21,7 +21,7 @@ use crate::api::script::{ScriptSummary, execute_script};
 use crate::backend::Backend;
 use crate::options::WriteOptions;
 
-/// A file being received, from [`Node::begin_load`](crate::Node::begin_load). It is stored in the
+/// A file being received, from [`Database::begin_load`](crate::Database::begin_load). It is stored in the
 /// data directory until it is loaded or dropped. The database does not change before then.
 pub struct Upload {
     node: Backend,
@@ -42,7 +42,7 @@ struct Received {
 }
 
 impl Upload {
-    /// See [`Node::begin_load`](crate::Node::begin_load).
+    /// See [`Database::begin_load`](crate::Database::begin_load).
     pub(crate) fn new(node: &Backend) -> Upload {
         Upload { node: node.clone(), state: Mutex::new(State::New) }
     }
@@ -70,10 +70,10 @@ impl Upload {
         }
     }
 
-    /// Loads the received file, as [`Node::load`](crate::Node::load) does.
+    /// Loads the received file, as [`Database::load`](crate::Database::load) does.
     ///
     /// # Errors
-    /// As [`Node::load`](crate::Node::load).
+    /// As [`Database::load`](crate::Database::load).
     pub async fn finish(&self, options: LoadOptions) -> Result<BackupSummary> {
         let received = self.take(&mut *self.state.lock().await, Vec::new()).await?;
         // A pipe whose writer failed yields nothing or a newline. SQLite accepts both as a
@@ -104,7 +104,7 @@ impl Upload {
     /// Runs the received file as a script, which may be compressed with gzip.
     ///
     /// # Errors
-    /// As [`Node::execute_script`](crate::Node::execute_script).
+    /// As [`Database::execute_script`](crate::Database::execute_script).
     pub async fn run(&self, options: WriteOptions) -> Result<ScriptSummary> {
         let received = self.take(&mut *self.state.lock().await, Vec::new()).await?;
         execute_script(&self.node, received.open()?, options).await

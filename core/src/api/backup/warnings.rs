@@ -19,7 +19,7 @@ const WITH_DOUBLE_QUOTES: &str = "SELECT DISTINCT tbl_name FROM sqlite_schema \
 /// The number of names that a warning lists.
 const MAX_NAMES: usize = 5;
 
-/// See [`Node::load_warnings`](crate::Node::load_warnings).
+/// See [`Database::load_warnings`](crate::Database::load_warnings).
 pub(crate) async fn load_warnings(node: &Backend) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     let children = names(node, WITH_FOREIGN_KEYS.into()).await?;

@@ -25,34 +25,22 @@ use std::time::Duration;
 use quorumlite_base::error::Result;
 use quorumlite_vfs::Options;
 
-use crate::{Consistency, Node};
-
-/// The level of a driver's reads, unless the application chooses one. Programs written for SQLite
-/// expect to see every acknowledged write, but a dial-out replica must read without a network.
-/// `QUORUMLITE_CONSISTENCY` overrides both, and the node's URL overrides that.
-pub fn default_consistency(node: &Node) -> Consistency {
-    let sql = node.backend.sql();
-    match sql.url_consistency.or(sql.pool.mount().environment().consistency) {
-        Some(level) => level,
-        None if node.backend.is_dial_out() => Consistency::Session,
-        None => Consistency::Acknowledged,
-    }
-}
+use crate::{Consistency, Database};
 
 /// The options of a driver's connection. What the program has not chosen, here or when it opened
-/// `node`, comes from the environment.
+/// the node, comes from the environment.
 pub(crate) fn vfs_options(
-    node: &Node,
+    database: &Database,
     consistency: Option<Consistency>,
     timeout: Option<Duration>,
 ) -> Options {
-    let sql = node.backend.sql();
+    let sql = database.backend.sql();
     let default_timeout = sql.pool.mount().environment().timeout.filter(|_| !sql.has_timeout);
-    let consistency = consistency.unwrap_or_else(|| default_consistency(node));
-    Options { consistency, ..node.backend.vfs_options(timeout.or(default_timeout)) }
+    let consistency = consistency.unwrap_or_else(|| database.backend.consistency());
+    Options { consistency, ..database.backend.vfs_options(timeout.or(default_timeout)) }
 }
 
-/// How a real driver opens the database of a node.
+/// How a real driver opens a database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct File {
     /// The path to open. The file may not exist yet.
@@ -61,21 +49,21 @@ pub struct File {
     pub pragma: String,
 }
 
-/// Describes the database of `node` for a driver whose SQLite has the VFS. The node must stay open
-/// for as long as the driver's connections. Reads default to [`default_consistency`], and
+/// Describes `database` for a driver whose SQLite has the VFS. The node must stay open
+/// for as long as the driver's connections. Reads default to the node's level, and
 /// `timeout`, which limits the wait for other nodes, to the one that was passed to the node, or
 /// else to `QUORUMLITE_TIMEOUT`. On a device with a token, such a connection cannot write.
 ///
 /// # Errors
 /// `Closed`.
 pub fn file(
-    node: &Node,
+    database: &Database,
     consistency: Option<Consistency>,
     timeout: Option<Duration>,
 ) -> Result<File> {
-    node.backend.check_open()?;
-    let sql = node.backend.sql();
-    let options = vfs_options(node, consistency, timeout);
+    database.backend.check_open()?;
+    let sql = database.backend.sql();
+    let options = vfs_options(database, consistency, timeout);
     Ok(File {
         path: sql.pool.mount().path(&sql.database),
         pragma: format!("PRAGMA quorumlite_options = '{options}'"),

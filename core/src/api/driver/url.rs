@@ -44,7 +44,6 @@ pub fn apply_url(mut config: Config) -> Result<Config> {
     let mut merged = config.clone();
     // The path may be a URL again, which is then refused.
     Config { dir: merged.dir, url: merged.url, .. } = Config::new(dir);
-    merged.has_url_consistency = options.contains_key("consistency");
     for (name, value) in options {
         merged = set_node_option(merged, &name, value)?;
     }
@@ -62,8 +61,7 @@ fn set_node_option(config: Config, name: &str, value: UrlValue) -> Result<Config
     }
 }
 
-/// The session options of a driver that replaces a SQLite driver. The read level depends on the
-/// node: see [`default_consistency`](super::default_consistency).
+/// The session options of a driver that replaces a SQLite driver.
 pub fn connection_defaults() -> SessionOptions {
     SessionOptions { lossy_text: true, ..SessionOptions::default() }
 }

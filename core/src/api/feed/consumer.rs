@@ -28,7 +28,7 @@ use super::source::FeedSource;
 use crate::api::lock::{Lock, LockOptions, Queues, release_abandoned, try_lock};
 use crate::backend::Backend;
 
-/// A consumer from [`Node::feed`](crate::Node::feed). One consumer of a feed is active in the
+/// A consumer from [`Database::feed`](crate::Database::feed). One consumer of a feed is active in the
 /// cluster, and the others are standbys.
 ///
 /// Clones are the same consumer. Dropping the last one closes it in the background.
@@ -173,7 +173,7 @@ impl Feed {
     /// # Errors
     /// `Conflict` (`CONFLICT_FEED`) if this consumer is not the active one; `Config`
     /// (`CONFIG_FEED`) if the feed has not reached `position`; `Closed` after [`Feed::close`]; the
-    /// permanent errors of [`Feed::next`]; those of [`Node::execute`](crate::Node::execute).
+    /// permanent errors of [`Feed::next`]; those of [`Database::execute`](crate::Database::execute).
     pub fn ack(&self, position: u64) -> impl Future<Output = Result<()>> + Send {
         boxed(async move {
             let node = &self.0.node;

@@ -98,7 +98,7 @@ impl FeedReader {
     }
 }
 
-/// See [`Node::read_feed`](crate::Node::read_feed).
+/// See [`Database::read_feed`](crate::Database::read_feed).
 pub(crate) async fn read(
     backend: &Backend,
     node: &LocalNode,

@@ -64,7 +64,7 @@ impl FeedSource {
     }
 }
 
-/// See [`Node::read_feed`](crate::Node::read_feed).
+/// See [`Database::read_feed`](crate::Database::read_feed).
 pub(crate) async fn read(
     node: &Backend,
     name: String,

@@ -13,6 +13,7 @@ use quorumlite_sqlite::Origin;
 use tracing::Instrument;
 
 use super::{CancellationToken, DRAIN_TIMEOUT, HttpOptions, Listener, PREPARE, Server};
+use crate::Consistency;
 use crate::api::node::Node;
 use crate::backend::Backend;
 use crate::local::LocalNode;
@@ -52,8 +53,11 @@ impl BoundServer {
     /// Serves with a new handle to `node`, until `core` shuts down or the token is cancelled.
     pub(crate) fn start(self, core: &ClusterCore, node: &LocalNode) -> CancellationToken {
         let BoundServer { listener, server, url, .. } = self;
-        let node =
-            Node::on(Backend::local(node.another_weak()).with(|sql| sql.origin = Origin::Http));
+        let node = Node::on(Backend::local(node.another_weak()).with(|sql| {
+            sql.origin = Origin::Http;
+            // Each request for SQL has its own level. Lists must also work during an outage.
+            sql.consistency = Some(Consistency::Session);
+        }));
         let token = core.servers.stop.child_token();
         let shutdown = token.clone();
         let task = async move {

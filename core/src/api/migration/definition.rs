@@ -39,7 +39,7 @@ impl Migration {
     }
 
     /// A migration that calls `work` with a transaction, which `work` must not end. As with
-    /// [`Node::transaction`](crate::Node::transaction), it may run more than once.
+    /// [`Database::transaction`](crate::Database::transaction), it may run more than once.
     pub fn function<F, Fut>(version: u64, name: impl Into<String>, work: F) -> Migration
     where
         F: Fn(Transaction) -> Fut + Send + Sync + 'static,

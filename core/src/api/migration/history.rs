@@ -9,7 +9,7 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
 use super::definition::Migration;
-use crate::api::node::Node;
+use crate::backend::Backend;
 use crate::options::ReadOptions;
 
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS quorumlite_migrations(version INTEGER PRIMARY \
@@ -18,7 +18,7 @@ const RECORD: &str = "INSERT INTO quorumlite_migrations VALUES (?, ?, ?, CURRENT
 const EXISTS: &str = "SELECT 1 FROM sqlite_schema WHERE name = 'quorumlite_migrations'";
 const ALL: &str = "SELECT version, name, checksum FROM quorumlite_migrations";
 
-/// The result of [`Node::migrate`]: migration versions, in ascending order.
+/// The result of [`Database::migrate`](crate::Database::migrate): migration versions, in ascending order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MigrationReport {
     /// Applied by this call.
@@ -42,11 +42,11 @@ pub(super) fn record(migration: &Migration) -> [Statement; 2] {
 pub(super) struct History(BTreeMap<u64, (String, Option<String>)>);
 
 impl History {
-    pub(super) async fn read(node: &Node, options: ReadOptions) -> Result<History> {
-        if node.query_with(EXISTS.into(), options.clone()).await?.is_empty() {
+    pub(super) async fn read(database: &Backend, options: ReadOptions) -> Result<History> {
+        if database.query_with(EXISTS.into(), options.clone()).await?.is_empty() {
             return Ok(History(BTreeMap::new()));
         }
-        let rows = node.query_with(ALL.into(), options).await?;
+        let rows = database.query_with(ALL.into(), options).await?;
         let text = |value: &Value| value.as_str().map(String::from);
         let records = rows.iter().filter_map(|row| {
             let version = u64::try_from(row[0].as_i64()?).ok()?;

@@ -1,157 +1,147 @@
-//! [`Node::migrate`] and [`Migrator`], which apply pending migrations.
+//! [`Migrator`]: runs migrations whose functions are written in another language.
 //!
-//! The lock avoids duplicate work and keeps the order. Safety does not depend on it: a migration,
-//! its history row and the lock's guard are one transaction.
+//! Each external migration gets a function that sends its transaction to the migrator's caller, and
+//! waits for the outcome. The calls that migrate therefore run unchanged.
 
 use std::fmt;
-use std::time::Duration;
 
-use quorumlite_base::boxed::boxed;
-use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
-use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
-use quorumlite_sqlite::deferred_violation;
+use futures_util::FutureExt;
+use futures_util::future::Fuse;
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::status::MigrationProgress;
+use tokio::sync::{Mutex, mpsc, oneshot};
 
+use super::databases::{CONCURRENCY, migrate_matching};
 use super::definition::{Migration, Migrations, Work, invalid_migration};
-use super::history::{History, MigrationReport};
-use super::text::Statements;
-use crate::api::bulk;
-use crate::api::lock::{Lock, LockOptions, release_abandoned};
-use crate::api::node::Node;
-use crate::api::transaction::{Attempts, Transaction};
-use crate::connection::{TransactionMode, TransactionOptions};
-use crate::options::ReadOptions;
-
-const LOCK: &str = "quorumlite_migrations";
-const TIMEOUT: Duration = Duration::from_secs(600);
-/// How many times one migration is retried after losing the lock.
-const MAX_LOCK_LOSSES: u32 = 3;
-
-/// The options of [`Node::migrate`].
-#[derive(Debug, Clone, Default)]
-pub struct MigrateOptions {
-    /// Runs all pending migrations in one transaction on this node, then rolls back.
-    pub dry_run: bool,
-    /// The limit for each migration, and for waiting on another migrator. If unset, a migration
-    /// runs for as long as it makes progress, and the wait ends after 10 minutes.
-    pub timeout: Option<Duration>,
-}
-
-impl Node {
-    /// Applies the pending migrations in version order. Each is atomic and is applied once in the
-    /// cluster, even with concurrent callers. On return, this node reads the new schema. If none is
-    /// pending, nothing is written, and a dial-out replica needs no connection.
-    ///
-    /// A migration may have any size. It holds the write lock, so a function must write only
-    /// through its transaction.
-    ///
-    /// A database that a newer application has migrated further is not an error: see
-    /// [`MigrationReport::newer`].
-    ///
-    /// ```
-    /// # use quorumlite::*;
-    /// # #[tokio::main] async fn main() -> Result<()> {
-    /// # let node = Node::open(Config::new(":memory:")).await?;
-    /// let migrations = vec![
-    ///     Migration::sql(1, "people", "CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT)"),
-    ///     Migration::sql(2, "email", "ALTER TABLE person ADD COLUMN email TEXT"),
-    /// ];
-    /// let report = node.migrate(migrations, MigrateOptions::default()).await?;
-    /// assert_eq!(report.applied, [1, 2]);
-    /// # node.close().await }
-    /// ```
-    ///
-    /// # Errors
-    /// The error of the first failed migration; earlier ones stay applied. `Config`, before
-    /// anything is applied, if the history does not match (`CONFIG_MIGRATION`, `_MISSING`,
-    /// `_ORDER`) or the migrations are unreadable (`CONFIG_MIGRATION`). `Timeout` (`TIMEOUT`)
-    /// if another migrator takes too long. Retrying is always safe.
-    pub fn migrate(
-        &self,
-        migrations: impl Into<Migrations>,
-        options: MigrateOptions,
-    ) -> impl Future<Output = Result<MigrationReport>> + Send + 'static {
-        self.migrator(migrations.into(), options).run()
-    }
-
-    /// Like [`Node::migrate`], one step at a time. Nothing runs before [`Migrator::next`].
-    pub fn migrator(&self, migrations: Migrations, options: MigrateOptions) -> Migrator {
-        let timeout = options.timeout.unwrap_or(TIMEOUT);
-        let mut transaction_options = bulk::transaction_options(Some(timeout));
-        if let Some(limit) = options.timeout {
-            transaction_options.idle_timeout = limit;
-            transaction_options.total_timeout = limit;
-        }
-        if options.dry_run {
-            // It never commits, so it need not block other writers.
-            transaction_options.mode = TransactionMode::Optimistic;
-        }
-        let run = Run {
-            node: self.clone(),
-            migrations,
-            dry_run: options.dry_run,
-            timeout,
-            transaction_options,
-            all: Vec::new(),
-            lock: None,
-            losses: 0,
-            done: Vec::new(),
-            attempts: None,
-            transaction: None,
-            called: None,
-        };
-        Migrator(tokio::sync::Mutex::new(Some(run)))
-    }
-}
-
-/// [`Node::migrate`] one step at a time, for migrations written in another language. Dropping it,
-/// or a step's future, rolls back uncommitted work and releases the lock.
-pub struct Migrator(tokio::sync::Mutex<Option<Run>>);
+use super::history::MigrationReport;
+use super::run::MigrateOptions;
+use crate::{Database, Node, Transaction};
 
 /// The result of [`Migrator::next`].
 #[derive(Debug)]
 pub enum MigrationStep {
-    /// Call this migration's function. Then call [`Migrator::next`] on success,
-    /// [`Migrator::prepare_retry`] on a `Conflict`, or [`Migrator::close`] on any other error.
+    /// Call this migration's function. If it fails, call [`Migrator::report_failure`].
     Call {
         /// The migration's version.
         version: u64,
         /// The function's argument.
         transaction: Transaction,
     },
-    /// No migrations remain.
+    /// Another one of several databases is finished.
+    Progress(MigrationProgress),
+    /// The call has succeeded. Only the report of [`Database::migrator`] has any content.
     Done(MigrationReport),
 }
 
+/// A call that applies [external migrations](Migration::external), one step at a time. Nothing runs
+/// before [`Migrator::next`]. Dropping it, or a step's future, rolls back uncommitted work and
+/// releases the lock.
+pub struct Migrator(Mutex<Option<Running>>);
+
+struct Running {
+    /// Ends by sending the last step.
+    work: Fuse<Boxed<'static, ()>>,
+    steps: mpsc::UnboundedReceiver<Message>,
+    /// Takes the outcome of the function that the caller is running.
+    reply: Option<Reply>,
+    /// The step that has followed a failure, which the caller has not seen yet.
+    unseen: Option<Message>,
+}
+
+type Reply = oneshot::Sender<Result<()>>;
+type Message = (Result<MigrationStep>, Option<Reply>);
+type Sender = mpsc::UnboundedSender<Message>;
+
+impl Database {
+    /// [`Database::migrate`] as a [`Migrator`].
+    pub fn migrator(&self, migrations: Migrations, options: MigrateOptions) -> Migrator {
+        Migrator::new(|steps| self.migrate(connect(migrations, steps), options))
+    }
+}
+
+impl Node {
+    /// [`Node::create_database`] as a [`Migrator`]. An empty list creates an empty database.
+    pub fn database_creator(&self, name: &str, migrations: Migrations) -> Migrator {
+        let node = self.clone();
+        let name = name.to_owned();
+        Migrator::new(|steps| {
+            let is_empty = matches!(&migrations, Migrations::List(all) if all.is_empty());
+            let migrations = (!is_empty).then(|| connect(migrations, steps));
+            async move {
+                node.create_database(&name, migrations).await?;
+                Ok(MigrationReport::default())
+            }
+        })
+    }
+
+    /// [`Node::migrate_databases`] as a [`Migrator`].
+    pub fn databases_migrator(&self, pattern: &str, migrations: Migrations) -> Migrator {
+        let node = self.clone();
+        let pattern = pattern.to_owned();
+        // The caller runs one function at a time. The others would hold their write locks meanwhile.
+        let concurrency = match &migrations {
+            Migrations::List(all) if all.iter().any(is_external) => 1,
+            _ => CONCURRENCY,
+        };
+        Migrator::new(|steps| {
+            let migrations = connect(migrations, steps);
+            let steps = steps.clone();
+            let report = move |now| _ = steps.send((Ok(MigrationStep::Progress(now)), None));
+            async move {
+                migrate_matching(&node, &pattern, migrations, concurrency, report).await?;
+                Ok(MigrationReport::default())
+            }
+        })
+    }
+}
+
 impl Migrator {
-    /// Commits the previous step, then advances to the next external migration or to the end.
+    fn new<F>(start: impl FnOnce(&Sender) -> F) -> Migrator
+    where
+        F: Future<Output = Result<MigrationReport>> + Send + 'static,
+    {
+        let (sender, steps) = mpsc::unbounded_channel();
+        let call = start(&sender);
+        let work =
+            boxed(async move { _ = sender.send((call.await.map(MigrationStep::Done), None)) });
+        Migrator(Mutex::new(Some(Running { work: work.fuse(), steps, reply: None, unseen: None })))
+    }
+
+    /// Commits the function of the previous step, if there was one, and runs up to the next step.
     ///
     /// # Errors
-    /// As [`Node::migrate`]. An error closes the migrator.
+    /// Those of the call that this stands for. An error closes the migrator.
     pub fn next(&self) -> impl Future<Output = Result<MigrationStep>> + Send {
         boxed(async move {
             let mut slot = self.0.lock().await;
-            let mut run = slot.take().ok_or_else(|| invalid_migration("the migrator is closed"))?;
-            let step = run.next().await;
-            match step {
-                Ok(MigrationStep::Call { .. }) => *slot = Some(run),
-                _ => run.end().await,
+            let mut running = slot.take().ok_or_else(closed)?;
+            let (step, reply) = running.advance(Ok(())).await;
+            running.reply = reply;
+            if matches!(step, Ok(MigrationStep::Call { .. } | MigrationStep::Progress(_))) {
+                *slot = Some(running);
             }
             step
         })
     }
 
-    /// Rolls back the previous step and returns whether to retry it with [`Migrator::next`]. If
-    /// not, the migrator is closed.
-    pub fn prepare_retry(&self) -> impl Future<Output = bool> + Send {
+    /// Rolls back the function of the previous step, which has failed with `message`.
+    ///
+    /// Returns true if [`Migrator::next`] continues, with a retry after a conflict or with another
+    /// database. Otherwise the migrator is closed, and the caller reports its own error.
+    pub fn report_failure(
+        &self,
+        message: String,
+        is_conflict: bool,
+    ) -> impl Future<Output = bool> + Send {
+        let code = if is_conflict { ErrorCode::Conflict } else { ErrorCode::ConfigMigration };
         boxed(async move {
             let mut slot = self.0.lock().await;
-            let Some(mut run) = slot.take() else { return false };
-            run.called = None;
-            if run.prepare_retry().await {
-                *slot = Some(run);
-            } else {
-                run.end().await;
+            let Some(mut running) = slot.take() else { return false };
+            let message = running.advance(Err(Error::new(code, message))).await;
+            if message.0.is_ok() {
+                running.unseen = Some(message);
+                *slot = Some(running);
             }
             slot.is_some()
         })
@@ -160,269 +150,63 @@ impl Migrator {
     /// Rolls back uncommitted work and releases the lock. Idempotent.
     pub fn close(&self) -> impl Future<Output = ()> + Send {
         boxed(async move {
-            if let Some(run) = self.0.lock().await.take() {
-                run.end().await;
+            let Some(mut running) = self.0.lock().await.take() else { return };
+            if let Some((_, reply)) = running.unseen.take() {
+                running.reply = reply;
+            }
+            // Only a run that waits for a function has anything to undo.
+            if running.reply.is_some() {
+                _ = running.advance(Err(Error::closed())).await;
             }
         })
     }
+}
 
-    fn run(self) -> impl Future<Output = Result<MigrationReport>> + Send + 'static {
-        boxed(async move {
-            loop {
-                let transaction = match self.next().await? {
-                    MigrationStep::Call { transaction, .. } => transaction,
-                    MigrationStep::Done(report) => return Ok(report),
-                };
-                let called = self.0.lock().await.as_ref().and_then(|run| run.called.clone());
-                let Some(migration) = called else { continue };
-                let result = match &migration.work {
-                    Work::Function(Some(function)) => function(transaction).await,
-                    _ => Err(invalid_migration(
-                        "an external migration has no function: run it with a Migrator",
-                    )),
-                };
-                if let Err(error) = result
-                    && !(error.kind() == ErrorKind::Conflict && self.prepare_retry().await)
-                {
-                    self.close().await;
-                    return Err(error.context(migration.title()));
-                }
+impl Running {
+    /// Passes `outcome` to the waiting function, if there is one, and returns the next step.
+    async fn advance(&mut self, outcome: Result<()>) -> Message {
+        if let Some(unseen) = self.unseen.take() {
+            return unseen;
+        }
+        if let Some(reply) = self.reply.take() {
+            _ = reply.send(outcome);
+        }
+        loop {
+            tokio::select! {
+                biased;
+                message = self.steps.recv() => return message.unwrap_or((Err(closed()), None)),
+                () = &mut self.work => {}
             }
-        })
+        }
     }
+}
+
+fn is_external(migration: &Migration) -> bool {
+    matches!(migration.work, Work::Function(None))
+}
+
+/// Gives each external migration a function that asks the migrator's caller to run it.
+fn connect(migrations: Migrations, steps: &Sender) -> Migrations {
+    let Migrations::List(mut all) = migrations else { return migrations };
+    for migration in all.iter_mut().filter(|migration| is_external(migration)) {
+        let version = migration.version;
+        let steps = steps.clone();
+        let ask = move |transaction| {
+            let (reply, outcome) = oneshot::channel();
+            _ = steps.send((Ok(MigrationStep::Call { version, transaction }), Some(reply)));
+            outcome.map(|outcome| outcome.unwrap_or_else(|_| Err(Error::closed())))
+        };
+        migration.work = Migration::function(version, "", ask).work;
+    }
+    Migrations::List(all)
+}
+
+fn closed() -> Error {
+    invalid_migration("the migrator is closed")
 }
 
 impl fmt::Debug for Migrator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Migrator").finish_non_exhaustive()
     }
-}
-
-struct Run {
-    node: Node,
-    migrations: Migrations,
-    dry_run: bool,
-    timeout: Duration,
-    transaction_options: TransactionOptions,
-    /// Sorted by version; empty until loaded.
-    all: Vec<Migration>,
-    lock: Option<Lock>,
-    /// How often the lock was lost since the last applied migration.
-    losses: u32,
-    /// The versions applied so far, or executed in a dry run.
-    done: Vec<u64>,
-    attempts: Option<Attempts>,
-    /// Spans one migration, or a whole dry run.
-    transaction: Option<Transaction>,
-    /// The migration whose function the caller is running.
-    called: Option<Migration>,
-}
-
-impl Run {
-    async fn next(&mut self) -> Result<MigrationStep> {
-        if self.all.is_empty() {
-            self.all = self.migrations.load().await?;
-            // Report a missing quorum after the node's timeout, not the longer migration timeout.
-            if !self.node.backend.is_dial_out() {
-                self.node.wait_for_leader(None).await?;
-            } else if let Some(report) = self.already_applied().await? {
-                return Ok(MigrationStep::Done(report));
-            }
-        }
-        if let Some(migration) = self.called.take() {
-            let finished = self.finish(migration.keys_off).await;
-            self.handle_result(&migration, finished).await?;
-        }
-        loop {
-            // Read it every time: after a lost lock, another migrator may have made progress.
-            // This also brings the local replica up to date.
-            let newest =
-                ReadOptions { consistency: Some(Consistency::Linearizable), ..self.read_options() };
-            let mut report = History::read(&self.node, newest).await?.compare(&self.all)?;
-            let is_next =
-                |m: &&Migration| report.pending.contains(&m.version) && !self.was_dry_run(m);
-            let Some(migration) = self.all.iter().find(is_next).cloned() else {
-                if !self.dry_run {
-                    report.present.retain(|version| !self.done.contains(version));
-                    report.applied = std::mem::take(&mut self.done);
-                }
-                return Ok(MigrationStep::Done(report));
-            };
-            if self.done.contains(&migration.version) {
-                let reason = "it was applied but is missing from quorumlite_migrations: do not \
-                              modify that table";
-                return Err(invalid_migration(reason).context(migration.title()));
-            }
-            let in_transaction = self.transaction.is_some();
-            let Some(lock) = self.lock.as_ref().filter(|lock| lock.is_held() || in_transaction)
-            else {
-                self.take_lock().await?;
-                continue;
-            };
-            let statements = Statements::of(&migration, Some(lock.guard()));
-            let statements = statements.map_err(|e| e.context(migration.title()))?;
-            let keys_off = statements.are_keys_off();
-            let result = match self.run_in_transaction(statements).await {
-                Ok(transaction) if matches!(migration.work, Work::Function(_)) => {
-                    let version = migration.version;
-                    self.called = Some(migration);
-                    return Ok(MigrationStep::Call { version, transaction });
-                }
-                Ok(_) => self.finish(keys_off).await,
-                Err(error) => Err(error),
-            };
-            self.handle_result(&migration, result).await?;
-        }
-    }
-
-    /// The report, if nothing is pending. Asks the cluster only if the local replica lacks a
-    /// migration.
-    async fn already_applied(&self) -> Result<Option<MigrationReport>> {
-        for level in [Consistency::Session, Consistency::Linearizable] {
-            let read = ReadOptions { consistency: Some(level), ..ReadOptions::default() };
-            let report = History::read(&self.node, read).await?.compare(&self.all)?;
-            if report.pending.is_empty() {
-                return Ok(Some(report));
-            }
-        }
-        Ok(None)
-    }
-
-    fn was_dry_run(&self, migration: &Migration) -> bool {
-        self.dry_run && self.done.contains(&migration.version)
-    }
-
-    fn read_options(&self) -> ReadOptions {
-        // A node lags for as long as it takes to apply a migration.
-        let timeout = Some(self.timeout);
-        let consistency = Some(Consistency::Session);
-        ReadOptions { timeout, consistency, ..ReadOptions::default() }
-    }
-
-    async fn take_lock(&mut self) -> Result<()> {
-        self.lock = None;
-        let name = match &*self.node.backend.sql().database {
-            quorumlite_pages::MAIN => LOCK.to_owned(),
-            database => quorumlite_system::leases::fit_name(format!("{LOCK}:{database}")),
-        };
-        // After a crash and a restart, the lease would otherwise start again.
-        release_abandoned(&self.node.backend, &name).await?;
-        let options = LockOptions { ttl: None, timeout: Some(self.timeout) };
-        self.lock = Some(self.node.lock(&name, options).await?);
-        Ok(())
-    }
-
-    /// Runs `statements` in the transaction, beginning one if needed.
-    async fn run_in_transaction(&mut self, statements: Statements) -> Result<Transaction> {
-        let transaction = match self.transaction.clone() {
-            Some(transaction) => transaction,
-            None => {
-                let options = self.transaction_options.clone();
-                let attempts = self.attempts.get_or_insert_with(|| self.node.attempts(options));
-                self.transaction.insert(attempts.begin()?.managed()).clone()
-            }
-        };
-        run_statements(&transaction, statements, self.node.backend.sql().settings).await?;
-        Ok(transaction)
-    }
-
-    /// Ends a migration whose statements have run.
-    async fn finish(&self, keys_off: bool) -> Result<()> {
-        let transaction = self.transaction.as_ref().ok_or_else(Error::closed)?;
-        transaction.check()?;
-        check_references(transaction, keys_off, self.node.backend.sql().settings).await?;
-        if self.dry_run { Ok(()) } else { transaction.commit_managed().await.map(drop) }
-    }
-
-    /// Records a migration's result. On `Ok` it is either done or will be retried.
-    async fn handle_result(&mut self, migration: &Migration, result: Result<()>) -> Result<()> {
-        match result {
-            Ok(()) => {
-                self.done.push(migration.version);
-                if !self.dry_run {
-                    tracing::info!(migration.version, migration.name, "applied a migration");
-                    self.transaction = None;
-                    self.attempts = None;
-                    self.losses = 0;
-                }
-            }
-            Err(error) if error.code() == ErrorCode::LockLost && self.losses < MAX_LOCK_LOSSES => {
-                self.roll_back().await;
-                self.lock = None;
-                self.losses += 1;
-            }
-            Err(error) if error.kind() == ErrorKind::Conflict && self.prepare_retry().await => {}
-            Err(error) => return Err(error.context(migration.title())),
-        }
-        Ok(())
-    }
-
-    async fn prepare_retry(&mut self) -> bool {
-        match (self.roll_back().await, &self.attempts) {
-            (Some(ended), Some(attempts)) => attempts.prepare_retry(&ended).await,
-            _ => false,
-        }
-    }
-
-    async fn roll_back(&mut self) -> Option<Transaction> {
-        let transaction = self.transaction.take()?;
-        transaction.rollback().await;
-        if self.dry_run {
-            self.done.clear();
-        }
-        Some(transaction)
-    }
-
-    async fn end(mut self) {
-        self.roll_back().await;
-        if let Some(lock) = self.lock {
-            // A lost lock is harmless, because every write included its guard.
-            _ = lock.release().await;
-        }
-    }
-}
-
-/// Runs the SQL of one migration, and leaves its settings in force.
-pub(super) async fn run_statements(
-    transaction: &Transaction,
-    statements: Statements,
-    defaults: ConnectionSettings,
-) -> Result<()> {
-    let configure =
-        |settings| transaction.call(move |state, _| state.connection()?.configure(settings));
-    // The previous migration may have used the same transaction.
-    configure(defaults).await?;
-    for (statement, origin) in statements.all {
-        match transaction
-            .call(|state, limits| state.run_into(statement, limits, Some(&mut |_| Ok(()))))
-            .await
-        {
-            // It would tune only the connection, as `journal_mode` or `cache_size` do.
-            Err(error) if error.code() == ErrorCode::ForbiddenPragma => {}
-            result => _ = result.map_err(|e| origin.of(e))?,
-        }
-    }
-    configure(statements.settings.or(defaults)).await?;
-    Ok(())
-}
-
-/// Fails if a row lacks its parent, after a migration that has turned the default of foreign keys
-/// off.
-pub(super) async fn check_references(
-    transaction: &Transaction,
-    keys_off: bool,
-    defaults: ConnectionSettings,
-) -> Result<()> {
-    if !keys_off || defaults.get(ConnectionSetting::ForeignKeys) == Some(false) {
-        return Ok(());
-    }
-    let sql =
-        "SELECT min(\"table\"), parent, count(*) FROM pragma_foreign_key_check HAVING count(*) > 0";
-    let rows = transaction.query(sql, ()).await?;
-    let Some(row) = rows.get(0) else { return Ok(()) };
-    let [table, parent] = [0, 1].map(|column| row[column].as_str().unwrap_or_default());
-    let count = row[2].as_i64().unwrap_or(0);
-    let detail =
-        format!("a row of {table} refers to one that {parent} does not have ({count} in all)");
-    Err(deferred_violation().with_advice(detail))
 }

@@ -68,10 +68,7 @@ async fn answer(
             Some(Body::Text(core.tokens.issue(&name, rights, expires, databases, deadline).await?))
         }
         Call::RevokeToken(name) => core.tokens.revoke(&name, deadline).await.map(|()| None)?,
-        Call::Tokens(_) => {
-            backend.catch_up_at(None).await?;
-            Some(Body::Records(Records::of(core.tokens.list())))
-        }
+        Call::Tokens(_) => Some(Body::Records(Records::of(core.tokens.list()))),
         Call::ContentHash(_) => {
             let (hash, index) = core.databases.content_hash().await?;
             Some(Body::ContentHash(ContentHash { hash, index }))

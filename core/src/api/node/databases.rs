@@ -6,6 +6,7 @@ use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_pages::{MAIN, names};
 
 use super::Node;
+use crate::api::database::Database;
 use crate::ipc::protocol::DropDatabase;
 use crate::ipc::protocol::admin_command::Command;
 
@@ -14,7 +15,7 @@ impl Node {
     /// only those of its token. The answer is as fresh as this handle's reads.
     ///
     /// # Errors
-    /// As [`Node::query`].
+    /// As [`Database::query`].
     pub fn databases(&self) -> impl Future<Output = Result<Vec<String>>> + Send {
         boxed(async move {
             self.backend.catch_up_at(None).await?;
@@ -34,21 +35,11 @@ impl Node {
         self.backend.find_databases(vec![MAIN.to_owned(), "*".to_owned()]).await
     }
 
-    /// The name of the database that this handle uses.
-    #[doc(hidden)]
-    pub fn database_name(&self) -> &str {
-        &self.backend.sql().database
-    }
-
     pub(crate) async fn select_databases(&self, pattern: &str) -> Result<Vec<String>> {
         self.backend.find_databases(vec![pattern.to_owned()]).await
     }
 
-    /// A handle whose SQL, live queries, feeds, idempotency keys, migrations and backups belong to
-    /// the database `name`. Its other calls act on the node, as this handle's do.
-    ///
-    /// It holds no resources, so it is cheap to get one for each request. It works until this
-    /// handle is closed, and closing it does nothing.
+    /// The database `name`, which works until this handle is closed.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -62,10 +53,10 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// `Config` (`CONFIG_DATABASE_UNKNOWN`) if there is none of this name; as [`Node::query`].
-    pub fn database(&self, name: &str) -> impl Future<Output = Result<Node>> + Send {
+    /// `Config` (`CONFIG_DATABASE_UNKNOWN`) if there is none of this name; as [`Database::query`].
+    pub fn database(&self, name: &str) -> impl Future<Output = Result<Database>> + Send {
         let name = name.to_owned();
-        boxed(async move { self.check_exists(&name).await.map(|()| self.on_database(&name)) })
+        boxed(async move { self.check_exists(&name).await.map(|()| self.sibling(&name)) })
     }
 
     pub(crate) async fn check_exists(&self, name: &str) -> Result<()> {
@@ -102,25 +93,8 @@ impl Node {
     ///
     /// # Errors
     /// `Config` if there is no such database (`CONFIG_DATABASE_UNKNOWN`), or for `main`
-    /// (`CONFIG_INVALID`); otherwise as [`Node::execute`].
+    /// (`CONFIG_INVALID`); otherwise as [`Database::execute`].
     pub fn drop_database(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
         self.admin(Command::DropDatabase(DropDatabase { name: name.to_owned() }), None)
-    }
-
-    /// A handle whose transactions may create the database `name`.
-    pub(crate) fn on_new_database(&self, name: &str) -> Node {
-        let node = self.on_database(name);
-        Node { backend: node.backend.clone().with(|sql| sql.creates_database = true), ..node }
-    }
-
-    /// As [`Node::database`], but the database need not exist.
-    #[doc(hidden)]
-    pub fn on_database(&self, name: &str) -> Node {
-        let mut node = Node { is_borrowed: true, ..self.clone() };
-        if *self.backend.sql().database != *name {
-            node.backend = node.backend.with(|sql| sql.database = name.into());
-            node.dispatcher = Default::default();
-        }
-        node
     }
 }

@@ -59,7 +59,7 @@ impl Node {
     ///
     /// # Errors
     /// `Config` (`CONFIG_INVALID`) if the name is not 1 to 255 bytes long. Otherwise as
-    /// [`Node::query`].
+    /// [`Database::query`](crate::Database::query).
     pub fn lock_holder(
         &self,
         name: &str,

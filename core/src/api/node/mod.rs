@@ -2,36 +2,27 @@
 //! them.
 
 mod admin;
-mod backups;
 mod databases;
-mod feeds;
 mod lifecycle;
 mod locks;
 mod members;
-mod outbox;
-mod reads;
 mod repair;
 mod status;
-mod temporary_feed;
+mod storage;
 mod tokens;
-mod transactions;
-mod writes;
 
-use std::sync::Arc;
+use std::ops::Deref;
 
-use futures_util::future::OptionFuture;
-pub use outbox::{Outbox, OutboxWrite};
 use quorumlite_base::error::Result;
-use quorumlite_base::sync::Mutex;
-pub use temporary_feed::TemporaryFeed;
-use tokio::sync::oneshot;
 
-use crate::api::lock::Queues;
-use crate::api::watch::LazyDispatcher;
+use crate::api::database::Database;
 use crate::backend::{Backend, Opened, Route};
 use crate::local::LocalNode;
 
 /// A member of a cluster, or a standalone database. Create one with [`Node::open`].
+///
+/// It has the calls that concern the cluster. For SQL, it dereferences to the [`Database`] that it
+/// was opened with, which is `main` by default.
 ///
 /// Clones are the same handle, so closing one closes all. Opening the directory again, in this
 /// process or another one, gives an independent handle to the same node.
@@ -40,13 +31,28 @@ use crate::local::LocalNode;
 /// After [`Node::close`], calls fail with `Closed`.
 #[derive(Clone)]
 pub struct Node {
-    pub(crate) backend: Backend,
-    lock_queues: Arc<Queues>,
-    pub(crate) dispatcher: Arc<LazyDispatcher>,
-    /// Completes with the latest [`Outbox::add_batch`], for which the next one waits.
-    last_outbox_add: Arc<Mutex<Option<oneshot::Receiver<()>>>>,
-    /// It comes from [`Node::database`], and does not close the node.
-    is_borrowed: bool,
+    default_database: Database,
+}
+
+impl Deref for Node {
+    type Target = Database;
+
+    fn deref(&self) -> &Database {
+        &self.default_database
+    }
+}
+
+impl From<Node> for Database {
+    fn from(node: Node) -> Database {
+        node.default_database
+    }
+}
+
+impl Database {
+    /// The handle on the node that this database came from, which dereferences to this database.
+    pub fn node(&self) -> Node {
+        Node { default_database: self.clone() }
+    }
 }
 
 impl Node {
@@ -55,13 +61,7 @@ impl Node {
     }
 
     pub(crate) fn on(backend: Backend) -> Node {
-        Node {
-            backend,
-            lock_queues: Arc::default(),
-            dispatcher: Arc::default(),
-            last_outbox_add: Arc::default(),
-            is_borrowed: false,
-        }
+        Node { default_database: Database::new(backend) }
     }
 
     /// Whether this process owns the node. Otherwise the handle is a client of the process that
@@ -75,19 +75,17 @@ impl Node {
     /// unless another writer has got the lock meanwhile.
     ///
     /// Running reads and open transactions fail with `Closed`. Writes
-    /// in progress get two seconds to finish, and [queued writes](Node::enqueue) five. Idempotent;
+    /// in progress get two seconds to finish, and [queued writes](Database::enqueue) five. Idempotent;
     /// dropping the future does not stop the shutdown.
     ///
     /// Before the node stops, its HTTP server gets
     /// [`DRAIN_TIMEOUT`](crate::api::http::DRAIN_TIMEOUT) to answer the requests in progress.
-    /// Closing a handle from [`Node::database`] does nothing.
     ///
     /// # Errors
     /// `Timeout` (`TIMEOUT_MAYBE_APPLIED`), once, if queued writes did not finish. The handle is
     /// closed.
     pub fn close(&self) -> impl Future<Output = Result<()>> + Send + use<> {
-        let closing = (!self.is_borrowed).then(|| self.backend.close());
-        async move { OptionFuture::from(closing).await.unwrap_or(Ok(())) }
+        self.backend.close()
     }
 }
 

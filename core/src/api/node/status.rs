@@ -1,5 +1,7 @@
 //! Monitoring a [`Node`]: status, events and metrics.
 
+use std::sync::Arc;
+
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::error::Result;
 use quorumlite_base::events::EventStream;
@@ -7,6 +9,7 @@ use quorumlite_base::status::{Member, Status};
 
 use crate::api::node::Node;
 use crate::backend::Route;
+use crate::backend::statement_hook::StatementEvent;
 use crate::ipc::protocol::admin_call::Call;
 use crate::ipc::protocol::{Empty, body_of};
 
@@ -99,6 +102,23 @@ impl Node {
             Route::Local(node) => Ok(node.core()?.reporter.metrics_text()),
             Route::Remote(node) => node.metrics_text(),
         }
+    }
+
+    /// Calls `hook` after each statement, batch, script and commit of this handle, its databases,
+    /// transactions and sessions, and replaces any earlier hook. It runs in the task that awaits
+    /// the statement, so it must be quick. A stream is reported when it has opened. Queued writes,
+    /// the outbox, live queries and calls whose futures are dropped are not reported.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// node.on_statement(|event| println!("{} took {:?}", event.sql, event.duration));
+    /// node.query("SELECT 1", ()).await?;
+    /// # node.close().await }
+    /// ```
+    pub fn on_statement(&self, hook: impl Fn(StatementEvent<'_>) + Send + Sync + 'static) {
+        self.backend.sql().hook.set(Arc::new(hook));
     }
 
     /// Adds a password that the HTTP server did not accept to the metrics.

@@ -13,7 +13,7 @@ use crate::ipc::protocol::{Empty, IssueToken, body_of, to_micros};
 impl Node {
     /// Returns a value for the option [`Config::token`](crate::Config::token), with which one
     /// device can replicate `databases`, and learns nothing about others. By default that is only
-    /// this handle's database. In a name, `*` stands for any text, and never matches `main`. The
+    /// the database that this node was opened with. In a name, `*` stands for any text, and never matches `main`. The
     /// cluster keeps only the token's hash, so it cannot be shown again.
     ///
     /// `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is replaced
@@ -22,7 +22,7 @@ impl Node {
     ///
     /// # Errors
     /// `Config` (`CONFIG_INVALID`) for an invalid name, lifetime or list, or a node without a
-    /// secret or certificates. Otherwise as [`Node::execute`]; after an unknown outcome, call it
+    /// secret or certificates. Otherwise as [`Database::execute`](crate::Database::execute); after an unknown outcome, call it
     /// again.
     pub fn issue_token(
         &self,
@@ -42,7 +42,7 @@ impl Node {
     /// its connections when it applies the revocation. The device keeps the data that it has.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_INVALID`) if there is no such token. Otherwise as [`Node::execute`].
+    /// `Config` (`CONFIG_INVALID`) if there is no such token. Otherwise as [`Database::execute`](crate::Database::execute).
     pub fn revoke_token(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
         let call = Call::RevokeToken(name.to_owned());
         boxed(async move { self.ask(call, None).await.map(drop) })
@@ -52,10 +52,11 @@ impl Node {
     /// reads.
     ///
     /// # Errors
-    /// As [`Node::query`].
+    /// As [`Database::query`](crate::Database::query).
     pub fn tokens(&self) -> impl Future<Output = Result<Vec<TokenInfo>>> + Send {
-        boxed(
-            async move { body_of!(Records, self.ask(Call::Tokens(Empty {}), None).await?)?.parse() },
-        )
+        boxed(async move {
+            self.backend.catch_up_at(None).await?;
+            body_of!(Records, self.ask(Call::Tokens(Empty {}), None).await?)?.parse()
+        })
     }
 }

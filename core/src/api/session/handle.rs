@@ -21,7 +21,7 @@ use crate::options::ReadOptions;
 /// A query with a larger result runs again, and streams it.
 const MAX_UNSTREAMED_BYTES: usize = 1 << 20;
 
-/// A SQLite connection of its own, from [`Node::session`](crate::Node::session).
+/// A SQLite connection of its own, from [`Database::session`](crate::Database::session).
 ///
 /// All of SQLite works: transactions and savepoints as SQL, PRAGMAs, temporary tables and triggers,
 /// ATTACH, functions and extensions. A transaction takes the database's write lock at its first
@@ -40,7 +40,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// See [`Node::session`](crate::Node::session).
+    /// See [`Database::session`](crate::Database::session).
     pub(crate) fn new(node: &Backend, options: SessionOptions) -> Result<Session> {
         let purpose = Purpose::Session {
             scope: Scope::Session,
@@ -55,7 +55,7 @@ impl Session {
     /// Runs one statement of any kind.
     ///
     /// # Errors
-    /// As [`Node::execute`](crate::Node::execute) and [`Node::query`](crate::Node::query), or in a
+    /// As [`Database::execute`](crate::Database::execute) and [`Database::query`](crate::Database::query), or in a
     /// transaction as [`Transaction::execute`] and [`Transaction::commit`]. `Sql` (`SQLITE_ERROR`)
     /// with SQLite's message for misuse such as COMMIT without BEGIN. Most errors leave the
     /// transaction open: check [`Session::in_transaction`].
@@ -87,6 +87,11 @@ impl Session {
     }
 
     async fn run(&self, statement: Statement, streams: bool) -> Result<Streamed> {
+        let trace = self.connection.node().trace(&statement.sql);
+        trace.finish(self.run_untraced(statement, streams).await)
+    }
+
+    async fn run_untraced(&self, statement: Statement, streams: bool) -> Result<Streamed> {
         // This lets the pool learn which queries are quick enough to run inline.
         if let Some(query) = self.for_pool(&statement) {
             let node = self.connection.node();
@@ -120,11 +125,11 @@ impl Session {
         statements: impl IntoIterator<Item = S>,
     ) -> Result<Vec<TransactionResult>> {
         let batch: Vec<Statement> = statements.into_iter().map(Into::into).collect();
-        self.connection
-            .call(move |state, limits| {
-                statements::write(state, limits, |state| state.run_batch(&batch, limits))
-            })
-            .await
+        let trace = self.connection.node().trace_batch(&batch);
+        let execute = self.connection.call(move |state, limits| {
+            statements::write(state, limits, |state| state.run_batch(&batch, limits))
+        });
+        trace.finish(execute.await)
     }
 
     /// Runs `sql` once for each of `rows`, atomically. The result has the total number of changes,
@@ -138,18 +143,18 @@ impl Session {
         rows: Vec<Params>,
     ) -> Result<TransactionResult> {
         let sql = sql.into();
-        self.connection
-            .call(move |state, limits| {
-                statements::write(state, limits, |state| state.run_many(&sql, &rows, limits))
-            })
-            .await
+        let trace = self.connection.node().trace(&sql);
+        let execute = self.connection.call(move |state, limits| {
+            statements::write(state, limits, |state| state.run_many(&sql, &rows, limits))
+        });
+        trace.finish(execute.await)
     }
 
-    /// Like [`Node::try_query_blocking`](crate::Node::try_query_blocking), outside a transaction.
+    /// Like [`Database::try_query_blocking`](crate::Database::try_query_blocking), outside a transaction.
     /// On `None`, call [`Session::execute`].
     ///
     /// # Errors
-    /// As [`Node::query`](crate::Node::query).
+    /// As [`Database::query`](crate::Database::query).
     pub fn try_query_blocking(
         &self,
         statement: &Statement,
@@ -159,10 +164,10 @@ impl Session {
     }
 
     /// As [`Session::try_query_blocking`], within the bounds of
-    /// [`Node::try_query_inline`](crate::Node::try_query_inline).
+    /// [`Database::try_query_inline`](crate::Database::try_query_inline).
     ///
     /// # Errors
-    /// As [`Node::try_query_inline`](crate::Node::try_query_inline).
+    /// As [`Database::try_query_inline`](crate::Database::try_query_inline).
     pub fn try_query_inline(&self, statement: &Statement) -> Result<Option<TransactionResult>> {
         self.try_query(statement, None, false)
     }
@@ -187,12 +192,12 @@ impl Session {
         }
     }
 
-    /// Like [`Node::query_stream`](crate::Node::query_stream), outside a transaction. Returns
+    /// Like [`Database::query_stream`](crate::Database::query_stream), outside a transaction. Returns
     /// `None` if the statement may need the session's own connection: call
     /// [`Session::execute_streaming`].
     ///
     /// # Errors
-    /// As [`Node::query_stream`](crate::Node::query_stream), even with `lossy_text`.
+    /// As [`Database::query_stream`](crate::Database::query_stream), even with `lossy_text`.
     pub async fn query_stream(&self, statement: &Statement) -> Result<Option<RowStream>> {
         let Some(statement) = self.for_pool(statement) else { return Ok(None) };
         let node = self.connection.node();

@@ -9,6 +9,7 @@ use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 
+use super::enclosing::{check_enclosing, within};
 use super::handle::Transaction;
 use crate::backend::Backend;
 use crate::connection::{TransactionMode, TransactionOptions, is_conflict};
@@ -19,7 +20,7 @@ const OPTIMISTIC_ATTEMPTS: u32 = 2;
 const BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(2), Duration::from_millis(64)).with_jitter(1.0);
 
-/// The retry policy of [`Node::transaction`](crate::Node::transaction), for callers that write
+/// The retry policy of [`Database::transaction`](crate::Database::transaction), for callers that write
 /// their own loop. After a `Conflict`, [`Attempts::prepare_retry`] decides whether to retry.
 pub struct Attempts {
     node: Backend,
@@ -30,7 +31,7 @@ pub struct Attempts {
 }
 
 impl Attempts {
-    /// See [`Node::attempts`](crate::Node::attempts).
+    /// See [`Database::attempts`](crate::Database::attempts).
     pub(crate) fn new(node: &Backend, options: TransactionOptions) -> Attempts {
         Attempts {
             node: node.clone(),
@@ -40,7 +41,7 @@ impl Attempts {
         }
     }
 
-    /// See [`Node::transaction`](crate::Node::transaction).
+    /// See [`Database::transaction`](crate::Database::transaction).
     pub(crate) async fn run<T, F, Fut>(&self, mut work: F) -> Result<T>
     where
         F: FnMut(Transaction) -> Fut,
@@ -48,7 +49,7 @@ impl Attempts {
     {
         loop {
             let transaction = self.begin()?;
-            let result = match work(transaction.clone()).await {
+            let result = match within(&transaction, work(transaction.clone())).await {
                 Ok(value) if transaction.is_over() => Ok(value),
                 Ok(value) => transaction.commit().await.map(|_| value),
                 // The error is void if it was caused by changes that did not commit.
@@ -64,11 +65,14 @@ impl Attempts {
     /// Begins the next attempt.
     ///
     /// # Errors
-    /// `Closed`.
+    /// As [`Database::begin`](crate::Database::begin).
     pub fn begin(&self) -> Result<Transaction> {
+        if !self.options.read_only {
+            check_enclosing(&self.node)?;
+        }
         let mut options = self.options.clone();
         if self.conflicts.load(Ordering::Relaxed) >= OPTIMISTIC_ATTEMPTS {
-            options.mode = TransactionMode::Immediate;
+            options.mode = Some(TransactionMode::Immediate);
         }
         Transaction::new(&self.node, options, self.after.load(Ordering::Relaxed))
     }

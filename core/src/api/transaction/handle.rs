@@ -9,6 +9,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{Limits, Verb, begins_with, write_in_query};
+use serde::de::DeserializeOwned;
 
 use crate::backend::Backend;
 use crate::connection::row_stream::RowStream;
@@ -18,20 +19,20 @@ use crate::connection::{
 
 const OVER: ErrorCode = ErrorCode::ConfigTransactionOver;
 
-/// An interactive transaction, from [`Node::begin`](crate::Node::begin) or
-/// [`Node::transaction`](crate::Node::transaction). It runs in this process, and may have any size.
+/// An interactive transaction, from [`Database::begin`](crate::Database::begin) or
+/// [`Database::transaction`](crate::Database::transaction). It runs in this process, and may have any size.
 ///
-/// By default it is **optimistic**: it works on a snapshot plus its own writes, and blocks no other
-/// writer. At the commit, the leader runs its statements again. If any result that you saw differs
-/// then, it fails with `Conflict` and nothing is applied. Results are compared by value, so a
-/// concurrent write that leaves them unchanged is no conflict. Its snapshot delays WAL checkpoints,
-/// so it is released after [`idle_timeout`](TransactionOptions::idle_timeout) or
-/// [`total_timeout`](TransactionOptions::total_timeout). Earlier work can still be committed, but
-/// further statements fail.
+/// By default, its first statement waits for the database's **write lock**, and other writers then
+/// wait for it. It is rolled back with `BUSY_WRITE_LOCK_LOST` after its
+/// [`total_timeout`](TransactionOptions::total_timeout), or after its
+/// [`idle_timeout`](TransactionOptions::idle_timeout) if a writer is waiting.
 ///
-/// In the other [modes](crate::TransactionMode) it holds the database's **write lock**, and other
-/// writers wait. It is rolled back with `BUSY_WRITE_LOCK_LOST` after its total timeout, or after
-/// its idle timeout if a writer is waiting.
+/// In the **optimistic** [mode](crate::TransactionMode), which is the default on a dial-out
+/// replica, it works on a snapshot plus its own writes, and blocks no other writer. At the commit,
+/// the leader runs its statements again. If any result that you saw differs then, it fails with
+/// `Conflict` and nothing is applied. Results are compared by value, so a concurrent write that
+/// leaves them unchanged is no conflict. Its snapshot delays WAL checkpoints, so it is released
+/// after either timeout. Earlier work can still be committed, but further statements fail.
 ///
 /// Dropping the last clone, or a statement's future, rolls back.
 #[derive(Clone)]
@@ -60,7 +61,7 @@ impl Drop for Streams {
 }
 
 impl Transaction {
-    /// As [`Node::begin`](crate::Node::begin), with a snapshot that includes the log index `after`.
+    /// As [`Database::begin`](crate::Database::begin), with a snapshot that includes the log index `after`.
     pub(crate) fn new(
         node: &Backend,
         options: TransactionOptions,
@@ -85,13 +86,40 @@ impl Transaction {
     /// Runs a read that sees this transaction's writes.
     ///
     /// # Errors
-    /// As [`Node::query`](crate::Node::query). `Conflict`, `Busy` or `Timeout` if the snapshot was
+    /// As [`Database::query`](crate::Database::query). `Conflict`, `Busy` or `Timeout` if the snapshot was
     /// released or the call timed out.
     pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
-        let statement = only_read(Statement::new(sql, params))?;
-        self.call(|state, limits| state.run(statement, limits))
-            .await
-            .map(|mut result| result.take_rows())
+        let statement = Statement::new(sql, params);
+        let trace = self.connection.node().trace(&statement.sql);
+        let query = async {
+            let statement = only_read(statement)?;
+            Ok(self.call(|state, limits| state.run(statement, limits)).await?.take_rows())
+        };
+        trace.finish(query.await)
+    }
+
+    /// Like [`Database::query_one`](crate::Database::query_one), within this transaction.
+    ///
+    /// # Errors
+    /// As [`Transaction::query`] and [`Row::deserialize`](crate::Row::deserialize).
+    pub async fn query_one<T: DeserializeOwned>(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<Option<T>> {
+        self.query(sql, params).await?.first_row()
+    }
+
+    /// Like [`Database::query_value`](crate::Database::query_value), within this transaction.
+    ///
+    /// # Errors
+    /// As [`Transaction::query_one`].
+    pub async fn query_value<T: DeserializeOwned>(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<Option<T>> {
+        self.query(sql, params).await?.first_value()
     }
 
     /// Streams a result of any size. Streams and other statements can be interleaved.
@@ -103,13 +131,19 @@ impl Transaction {
     /// and the stream fails with `CONFIG_TRANSACTION_OVER` once the transaction has ended.
     ///
     /// # Errors
-    /// As [`Transaction::query`] and [`Node::query_stream`](crate::Node::query_stream).
+    /// As [`Transaction::query`] and [`Database::query_stream`](crate::Database::query_stream).
     pub async fn query_stream(
         &self,
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<RowStream> {
-        let statement = only_read(Statement::new(sql, params))?;
+        let statement = Statement::new(sql, params);
+        let trace = self.connection.node().trace(&statement.sql);
+        trace.finish(self.open_stream(statement).await)
+    }
+
+    async fn open_stream(&self, statement: Statement) -> Result<RowStream> {
+        let statement = only_read(statement)?;
         let closing = self.connection.node().closing();
         if let Some(streams) = &self.streams {
             return self.connection.open_cursor(statement, &streams.0).await;
@@ -124,7 +158,7 @@ impl Transaction {
     /// Runs a write in this transaction.
     ///
     /// # Errors
-    /// As [`Node::execute`](crate::Node::execute) and [`Transaction::query`]. A failed statement
+    /// As [`Database::execute`](crate::Database::execute) and [`Transaction::query`]. A failed statement
     /// usually has no effect, and the transaction stays open. As in SQLite, it keeps its earlier
     /// rows under `OR FAIL`, `ON CONFLICT FAIL` and `RAISE(FAIL)`, and may keep them after a type
     /// error in a STRICT table. [`Transaction::execute_batch`] is always atomic.
@@ -134,15 +168,16 @@ impl Transaction {
         params: impl Into<Params>,
     ) -> Result<TransactionResult> {
         let statement = Statement::new(sql, params);
-        self.call(|state, limits| {
+        let trace = self.connection.node().trace(&statement.sql);
+        let execute = self.call(|state, limits| {
             let is_change = Verb::of(&statement.sql) == Verb::Change;
             if is_change && state.uses_vectors(&statement.sql, limits)? {
                 state.atomically(|state| state.run(statement, limits))
             } else {
                 state.run(statement, limits)
             }
-        })
-        .await
+        });
+        trace.finish(execute.await)
     }
 
     /// Runs several writing statements atomically.
@@ -154,7 +189,8 @@ impl Transaction {
         statements: impl IntoIterator<Item = S>,
     ) -> Result<Vec<TransactionResult>> {
         let statements: Vec<Statement> = statements.into_iter().map(Into::into).collect();
-        self.call(move |state, limits| state.run_batch(&statements, limits)).await
+        let trace = self.connection.node().trace_batch(&statements);
+        trace.finish(self.call(move |state, limits| state.run_batch(&statements, limits)).await)
     }
 
     /// Runs `sql` once for each of `rows`, atomically, and several times faster than
@@ -169,7 +205,8 @@ impl Transaction {
         rows: Vec<Params>,
     ) -> Result<TransactionResult> {
         let sql = sql.into();
-        self.call(move |state, limits| state.run_many(&sql, &rows, limits)).await
+        let trace = self.connection.node().trace(&sql);
+        trace.finish(self.call(move |state, limits| state.run_many(&sql, &rows, limits)).await)
     }
 
     /// Creates a savepoint for [`Transaction::rollback_to_savepoint`]. Savepoints nest.
@@ -230,7 +267,7 @@ impl Transaction {
     ///
     /// # Errors
     /// `Conflict` (`CONFLICT`): nothing was applied, run the transaction again. `Constraint`: a
-    /// deferred foreign key is violated. Otherwise as [`Node::execute`](crate::Node::execute): a
+    /// deferred foreign key is violated. Otherwise as [`Database::execute`](crate::Database::execute): a
     /// `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may still be applied.
     pub async fn commit(&self) -> Result<u64> {
         if self.is_managed {
@@ -238,7 +275,8 @@ impl Transaction {
                            function returns";
             return Err(Error::new(ErrorCode::ConfigMigration, message));
         }
-        self.commit_managed().await
+        let trace = self.connection.node().trace("COMMIT");
+        trace.finish(self.commit_managed().await)
     }
 
     /// Forbids `commit` on this handle and its later clones, so a migration function cannot commit
@@ -288,9 +326,27 @@ impl Transaction {
     }
 
     /// The index that [`Transaction::commit`] returned, or `None` before then. Useful on a clone
-    /// kept from [`Node::transaction`](crate::Node::transaction).
+    /// kept from [`Database::transaction`](crate::Database::transaction).
     pub fn index(&self) -> Option<u64> {
         self.connection.status().committed
+    }
+
+    /// The name of its database.
+    pub fn database(&self) -> &str {
+        &self.connection.node().sql().database
+    }
+
+    /// Fails with `CONFIG_DEADLOCK` if a write to `database` would wait for this transaction.
+    pub(crate) fn check_allows_write(&self, database: &Backend) -> Result<()> {
+        if !self.connection.status().has_write_lock
+            || !self.connection.node().has_same_database(database)
+        {
+            return Ok(());
+        }
+        let message = "this write was called inside a transaction that holds the write lock of the \
+                       same database, so it would wait for its own caller: write through the \
+                       transaction, or after it has ended";
+        Err(Error::new(ErrorCode::ConfigDeadlock, message))
     }
 
     /// Fails with the reason if the transaction has ended.

@@ -2,7 +2,9 @@
 //! runs them.
 
 mod attempts;
+mod enclosing;
 mod handle;
 
 pub use attempts::Attempts;
+pub(crate) use enclosing::{check_enclosing, within};
 pub use handle::Transaction;

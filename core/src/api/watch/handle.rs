@@ -20,7 +20,7 @@ use crate::backend::Backend;
 
 type Next = Boxed<'static, Result<Option<Rows>>>;
 
-/// A live query, from [`Node::watch`](crate::Node::watch). Dropping it closes it.
+/// A live query, from [`Database::watch`](crate::Database::watch). Dropping it closes it.
 ///
 /// It is also a [`Stream`] of results. The stream continues after an error of the statement (`Sql`,
 /// `Forbidden`, `BUSY_RESULT_TOO_LARGE`), and ends after any other.

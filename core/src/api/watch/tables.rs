@@ -31,7 +31,7 @@ pub struct WrittenTables {
     pub tables: BTreeSet<String>,
 }
 
-/// See [`Node::written_tables`](crate::Node::written_tables).
+/// See [`Database::written_tables`](crate::Database::written_tables).
 pub(crate) async fn written_tables(
     node: &Backend,
     mut after: Option<u64>,

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
@@ -23,7 +22,6 @@ use crate::local::LocalNode;
 pub(crate) struct Dialer {
     dir: PathBuf,
     pub(super) timeout: Duration,
-    pub(super) consistency: Consistency,
     pub(super) request_ids: Arc<RequestIds>,
     pub(crate) claims: ClaimSet,
     keeps_open: bool,
@@ -40,7 +38,6 @@ impl Dialer {
         Ok(Arc::new(Dialer {
             dir: config.dir().to_owned(),
             timeout: config.timeout,
-            consistency: config.consistency,
             request_ids: RequestIds::new()?,
             claims: ClaimSet::new(Vec::new()),
             keeps_open,
@@ -59,7 +56,6 @@ impl Dialer {
             keeps_open: self.keeps_open,
             fence: self.fence,
             timeout_us: to_micros(self.timeout),
-            consistency: self.consistency.as_str().to_owned(),
             claims: self.claims.to_vec(),
             directory_id: previous.map(|owner| owner.directory_id.clone()).unwrap_or_default(),
             ..Hello::default()

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_pages::{ClosableMemory, MemoryGuard, SharedMemory};
@@ -153,11 +152,6 @@ impl RemoteNode {
     /// The memory that each owner in turn shares with its clients.
     pub(crate) fn shared(&self) -> MemoryGuard {
         self.handle.memory.get()
-    }
-
-    /// The default consistency level.
-    pub(crate) fn consistency(&self) -> Consistency {
-        self.dialer().consistency
     }
 
     pub(crate) fn check_open(&self) -> Result<()> {

@@ -18,10 +18,8 @@ fn assert_frame<M: Message + Default + PartialEq + Debug>(message: &M, mut bytes
 
 #[test]
 fn the_frames_of_version_1_are_unchanged() {
-    let consistency = "none".to_owned();
-    let hello =
-        Hello { min_version: 1, max_version: 2, timeout_us: 4, consistency, ..Hello::default() };
-    assert_frame(&hello, b"\x0c\0\0\0\x08\x01\x10\x02\x20\x04\x2a\x04none");
+    let hello = Hello { min_version: 1, max_version: 2, timeout_us: 4, ..Hello::default() };
+    assert_frame(&hello, b"\x06\0\0\0\x08\x01\x10\x02\x20\x04");
 
     let owner = Some(Owner { pid: 3, node_id: "n".into(), ..Owner::default() });
     let welcome = Welcome { error: None, version: 1, owner };

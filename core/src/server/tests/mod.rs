@@ -40,8 +40,7 @@ async fn client_of(dir: &Path) -> Node {
 fn hello() -> Hello {
     let (min_version, max_version) = VERSIONS.into_inner();
     let timeout_us = to_micros(10 * TIMEOUT);
-    let consistency = "session".to_owned();
-    Hello { min_version, max_version, timeout_us, consistency, ..Hello::default() }
+    Hello { min_version, max_version, timeout_us, ..Hello::default() }
 }
 
 async fn try_link(dir: &Path, hello: Hello) -> Result<Option<Link>> {

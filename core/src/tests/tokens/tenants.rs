@@ -21,7 +21,7 @@ fn contains(bytes: &[u8], text: &str) -> bool {
 }
 
 async fn write_as_other_tenant(node: &Node, round: u32) {
-    let other = node.database(OTHER).await.unwrap();
+    let other = node.database(OTHER).await.unwrap().node();
     let name = format!("{MARKER}-{round}");
     let options = WriteOptions { key: Some(name.clone()), ..Default::default() };
     other
@@ -62,7 +62,7 @@ async fn no_request_reveals_or_changes_another_database() {
             .await
             .unwrap();
     }
-    let own = node.database(OWN).await.unwrap();
+    let own = node.database(OWN).await.unwrap().node();
     let device =
         Caller::new(&node, &own.issue_token("phone", Rights::Write, None, None).await.unwrap());
     let ask = async |method: Method, body| {

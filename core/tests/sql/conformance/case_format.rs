@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use quorumlite::{ExecuteResult, FeedOptions, Params, Rows, Statement, Value};
+use quorumlite::{ExecuteResult, FeedOptions, Migration, Params, Rows, Statement, Value, params};
 use serde::Deserialize;
 
 #[derive(Deserialize)]
@@ -44,6 +45,16 @@ struct RawStep {
     watch_next: Option<bool>,
     feed: Option<FeedAction>,
     token: Option<TokenAction>,
+    query_one: Option<String>,
+    query_value: Option<String>,
+    execute_many: Option<String>,
+    database: Option<DatabaseAction>,
+    statements: Option<HookAction>,
+    each: Option<Vec<RawParams>>,
+    migrations: Option<Vec<RawMigration>>,
+    outside: Option<String>,
+    #[serde(default)]
+    on_database: bool,
     tables: Option<Vec<String>>,
     snapshot: Option<bool>,
     in_transaction: Option<bool>,
@@ -54,6 +65,31 @@ struct RawStep {
     last_insert_rowid: Option<i64>,
     results: Option<Vec<RawOutcome>>,
     error: Option<ExpectedError>,
+}
+
+/// The value of the verb `database`.
+#[derive(Deserialize, Debug, Clone, Copy)]
+#[serde(rename_all = "snake_case")]
+pub enum DatabaseAction {
+    Create,
+    Migrate,
+    List,
+    Drop,
+}
+
+/// The value of the verb `statements`.
+#[derive(Deserialize, Debug, Clone, Copy)]
+#[serde(rename_all = "snake_case")]
+pub enum HookAction {
+    Record,
+    List,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum RawMigration {
+    Sql(String),
+    Function(String),
 }
 
 /// The value of the verb `token`.
@@ -139,6 +175,8 @@ struct Repeated {
 pub struct ExpectedError {
     pub kind: String,
     pub code: String,
+    #[serde(default)]
+    pub maybe_applied: bool,
 }
 
 /// One case; [`Case::steps`] fills in the prefix.
@@ -155,7 +193,13 @@ pub enum Call {
     Outbox(Vec<Statement>),
     Session(Statement),
     Script(String),
-    Transaction(Vec<Action>),
+    /// With the SQL that the callback then sends through the database.
+    Transaction(Vec<Action>, Option<String>),
+    QueryOne(Statement),
+    QueryValue(Statement),
+    Many(String, Vec<Params>),
+    Database(DatabaseAction, Vec<Migration>),
+    Statements(HookAction),
     /// Whether to suspend the node or resume it.
     Suspend(bool),
     Watch(Statement),
@@ -173,6 +217,8 @@ pub struct Step {
     pub error: Option<ExpectedError>,
     /// Whether the session has an open transaction then.
     pub in_transaction: Option<bool>,
+    /// Whether it uses the case's database instead of `main`.
+    pub on_database: bool,
 }
 
 /// A statement's expected result. Absent fields are not compared.
@@ -226,6 +272,7 @@ impl Case {
                 outcomes: vec![Outcome::default()],
                 error: None,
                 in_transaction: None,
+                on_database: false,
             })
         });
         setup.chain(self.raw.steps.iter().map(|raw| step(raw, prefix))).collect()
@@ -240,7 +287,12 @@ impl Step {
             Call::Query(s) => format!("query: {}", s.sql),
             Call::Session(s) => format!("session: {}", s.sql),
             Call::Script(text) => format!("script: {text}"),
-            Call::Transaction(actions) => format!("transaction: {actions:?}"),
+            Call::Transaction(actions, _) => format!("transaction: {actions:?}"),
+            Call::QueryOne(s) => format!("query_one: {}", s.sql),
+            Call::QueryValue(s) => format!("query_value: {}", s.sql),
+            Call::Many(sql, _) => format!("execute_many: {sql}"),
+            Call::Database(action, _) => format!("database: {action:?}"),
+            Call::Statements(action) => format!("statements: {action:?}"),
             Call::Suspend(suspends) => format!("suspend: {suspends}"),
             Call::Watch(s) => format!("watch: {}", s.sql),
             Call::WatchNext(arrives) => format!("watch_next: {arrives}"),
@@ -319,6 +371,17 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
     };
     let counts = raw.rows_affected.is_some() || raw.last_insert_rowid.is_some();
     let expects = counts || raw.columns.is_some() || raw.rows.is_some();
+    if let Some(call) = database_call(raw, prefix)? {
+        let outcomes = vec![outcome.decode(prefix)?];
+        let error = raw.error.clone();
+        return Ok(Step {
+            call,
+            outcomes,
+            error,
+            in_transaction: None,
+            on_database: raw.on_database,
+        });
+    }
     if let Some(call) = subscription_call(raw, prefix)? {
         let has_other_verb =
             [&raw.execute, &raw.query, &raw.session, &raw.script].iter().any(|sql| sql.is_some())
@@ -330,7 +393,13 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
         }
         let outcomes = vec![outcome.decode(prefix)?];
         let error = raw.error.clone();
-        return Ok(Step { call, outcomes, error, in_transaction: None });
+        return Ok(Step {
+            call,
+            outcomes,
+            error,
+            in_transaction: None,
+            on_database: raw.on_database,
+        });
     }
     if let Some(step) = session_step(raw, &outcome, prefix)? {
         return Ok(step);
@@ -365,7 +434,43 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
     if raw.error.is_some() && (expects || raw.results.is_some()) {
         return Err("a step expects an error or a result, not both".into());
     }
-    Ok(Step { call, outcomes, error: raw.error.clone(), in_transaction: None })
+    Ok(Step {
+        call,
+        outcomes,
+        error: raw.error.clone(),
+        in_transaction: None,
+        on_database: raw.on_database,
+    })
+}
+
+/// The call, if the step reads one row, runs many, manages a database or uses the statement hook.
+fn database_call(raw: &RawStep, prefix: &str) -> Result<Option<Call>, String> {
+    Ok(if let Some(sql) = &raw.query_one {
+        Some(Call::QueryOne(statement(sql, &raw.params, prefix)?))
+    } else if let Some(sql) = &raw.query_value {
+        Some(Call::QueryValue(statement(sql, &raw.params, prefix)?))
+    } else if let Some(sql) = &raw.execute_many {
+        let rows = raw.each.iter().flatten().map(|each| params(each, prefix));
+        Some(Call::Many(sql.replace("{p}", prefix), rows.collect::<Result<_, _>>()?))
+    } else if let Some(action) = raw.database {
+        let migrations = (1..).zip(raw.migrations.iter().flatten());
+        Some(Call::Database(action, migrations.map(|(i, raw)| migration(i, raw)).collect()))
+    } else {
+        raw.statements.map(Call::Statements)
+    })
+}
+
+fn migration(version: u64, raw: &RawMigration) -> Migration {
+    match raw {
+        RawMigration::Sql(sql) => Migration::sql(version, "step", sql),
+        RawMigration::Function(sql) => {
+            let sql = sql.clone();
+            Migration::function(version, "step", move |tx| {
+                let sql = sql.clone();
+                async move { tx.execute(sql, params![tx.database()]).await.map(drop) }
+            })
+        }
+    }
 }
 
 /// The call, if the step uses a live query, a feed or a token, or suspends the node.
@@ -424,7 +529,8 @@ fn session_step(
                 && raw.params.is_none()
                 && raw.in_transaction.is_none() =>
         {
-            Call::Transaction(actions.iter().map(|action| action.with(prefix)).collect())
+            let outside = raw.outside.as_ref().map(|sql| sql.replace("{p}", prefix));
+            Call::Transaction(actions.iter().map(|action| action.with(prefix)).collect(), outside)
         }
         _ => return Err("a step has one verb and the keys that belong to it".into()),
     };
@@ -433,7 +539,13 @@ fn session_step(
     }
     let outcomes = vec![outcome.decode(prefix)?];
     let error = raw.error.clone();
-    Ok(Some(Step { call, outcomes, error, in_transaction: raw.in_transaction }))
+    Ok(Some(Step {
+        call,
+        outcomes,
+        error,
+        in_transaction: raw.in_transaction,
+        on_database: raw.on_database,
+    }))
 }
 
 impl Action {
@@ -484,20 +596,23 @@ impl RawOutcomeRef<'_> {
     }
 }
 
-fn statement(sql: &str, params: &Option<RawParams>, prefix: &str) -> Result<Statement, String> {
-    let params = match params {
-        None => Params::default(),
-        Some(RawParams::Positional(values)) => {
+fn statement(sql: &str, raw: &Option<RawParams>, prefix: &str) -> Result<Statement, String> {
+    let params = raw.as_ref().map(|raw| params(raw, prefix)).transpose()?;
+    Ok(Statement::new(sql.replace("{p}", prefix), params.unwrap_or_default()))
+}
+
+fn params(raw: &RawParams, prefix: &str) -> Result<Params, String> {
+    Ok(match raw {
+        RawParams::Positional(values) => {
             Params::Positional(values.iter().map(|v| value(v, prefix)).collect::<Result<_, _>>()?)
         }
-        Some(RawParams::Named(values)) => Params::Named(
+        RawParams::Named(values) => Params::Named(
             values
                 .iter()
                 .map(|(name, v)| Ok((name.clone(), value(v, prefix)?)))
                 .collect::<Result<_, String>>()?,
         ),
-    };
-    Ok(Statement::new(sql.replace("{p}", prefix), params))
+    })
 }
 
 fn value(raw: &RawValue, prefix: &str) -> Result<Value, String> {
@@ -516,8 +631,19 @@ fn value(raw: &RawValue, prefix: &str) -> Result<Value, String> {
         Some(("r", number)) => Value::Real(number.parse().map_err(|_| malformed())?),
         Some(("t", content)) => Value::Text(content.repeat(times)),
         Some(("x", digits)) => Value::Blob(bytes(digits).ok_or_else(malformed)?.repeat(times)),
+        Some(("d", millis)) => time(millis.parse().map_err(|_| malformed())?).into(),
+        Some(("u", id)) => id.parse::<uuid::Uuid>().map_err(|_| malformed())?.into(),
+        Some(("v", list)) => {
+            let floats: Result<Vec<f32>, _> = list.split(',').map(str::parse).collect();
+            floats.map_err(|_| malformed())?.into()
+        }
         _ => return Err(malformed()),
     })
+}
+
+fn time(millis: i64) -> SystemTime {
+    let distance = Duration::from_millis(millis.unsigned_abs());
+    if millis < 0 { UNIX_EPOCH - distance } else { UNIX_EPOCH + distance }
 }
 
 fn bytes(digits: &str) -> Option<Vec<u8>> {

@@ -2,19 +2,19 @@
 //! node of a cluster of three.
 
 mod case_format;
+mod databases;
 mod subscriptions;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use case_format::{Action, Call, Case, Step};
+use quorumlite::testing::TestCluster;
 use quorumlite::{
-    Config, Consistency, Error, Node, ReadOptions, Rows, Session, SessionOptions, Statement,
-    Transaction, Value, WriteOptions,
+    Config, Consistency, Database, Error, Node, ReadOptions, Rows, Session, SessionOptions,
+    Statement, Transaction, Value, WriteOptions,
 };
 use subscriptions::Subscriptions;
-
-use crate::support::free_address;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -29,8 +29,8 @@ fn cases() -> Vec<Case> {
 }
 
 /// Sends one write, and returns its error if it is rejected.
-async fn through_outbox(node: &Node, statements: &[Statement]) -> Result<(), Error> {
-    let outbox = node.outbox();
+async fn through_outbox(database: &Database, statements: &[Statement]) -> Result<(), Error> {
+    let outbox = database.outbox();
     let id = outbox.add_batch(statements.to_vec()).await?;
     outbox.flush(None).await?;
     assert!(outbox.pending().await?.is_empty());
@@ -44,25 +44,45 @@ fn at(consistency: Option<Consistency>) -> ReadOptions {
     ReadOptions { consistency, ..ReadOptions::default() }
 }
 
-/// Runs one step on a node and describes any mismatch.
-async fn run_step(
+/// What the steps of one case share.
+struct State {
+    prefix: String,
+    session: Session,
+    subscriptions: Subscriptions,
+    recorded: databases::Recorded,
+}
+
+/// Makes the call of a step, and describes any mismatch in its result.
+async fn call(
     node: &Node,
-    session: &Session,
-    subscriptions: &mut Subscriptions,
+    state: &mut State,
     step: &Step,
     consistency: Option<Consistency>,
-) -> Result<(), String> {
-    let result: Result<Option<String>, Error> = match &step.call {
-        Call::Query(statement) => node
-            .query_with(statement.clone(), at(consistency))
-            .await
-            .map(|rows| step.outcomes[0].rows_difference(&rows)),
-        Call::Execute(statement) => node
+) -> Result<Option<String>, Error> {
+    let State { prefix, session, subscriptions, recorded } = state;
+    let database: &Database =
+        if step.on_database { &node.database(&databases::name(prefix)).await? } else { node };
+    let compare = |rows: Rows| step.outcomes[0].rows_difference(&rows);
+    match &step.call {
+        Call::Query(statement) => {
+            database.query_with(statement.clone(), at(consistency)).await.map(compare)
+        }
+        Call::QueryOne(statement) => {
+            databases::query_one(database, statement.clone()).await.map(compare)
+        }
+        Call::QueryValue(statement) => {
+            databases::query_value(database, statement.clone()).await.map(compare)
+        }
+        Call::Execute(statement) => database
             .execute_with(statement.clone(), WriteOptions::default())
             .await
             .map(|result| step.outcomes[0].difference(&result)),
-        Call::Outbox(statements) => through_outbox(node, statements).await.map(|()| None),
-        Call::Batch(statements) => node
+        Call::Many(sql, rows) => database
+            .execute_many(sql, rows.clone())
+            .await
+            .map(|result| step.outcomes[0].difference(&result)),
+        Call::Outbox(statements) => through_outbox(database, statements).await.map(|()| None),
+        Call::Batch(statements) => database
             .execute_batch_with(statements.clone(), WriteOptions::default())
             .await
             .map(|results| {
@@ -75,14 +95,24 @@ async fn run_step(
             .execute(statement.sql.clone(), statement.params.clone())
             .await
             .map(|result| step.outcomes[0].rows_difference(result.rows())),
-        Call::Script(text) => node
+        Call::Script(text) => database
             .execute_script(text.clone(), WriteOptions::default())
             .await
             .map(|summary| step.outcomes[0].affected_difference(summary.rows_affected)),
-        Call::Transaction(actions) => node
-            .transaction(|tx| async move { run_actions(&tx, actions).await })
-            .await
-            .map(|rows| step.outcomes[0].rows_difference(&rows)),
+        Call::Transaction(actions, outside) => {
+            let work = |tx| async move {
+                let rows = run_actions(&tx, actions).await?;
+                if let Some(sql) = outside {
+                    node.execute(sql, ()).await?;
+                }
+                Ok(rows)
+            };
+            database.transaction(work).await.map(compare)
+        }
+        Call::Database(action, migrations) => {
+            databases::manage(node, *action, migrations, prefix).await.map(compare)
+        }
+        Call::Statements(action) => Ok(compare(recorded.run(node, *action))),
         Call::Suspend(suspends) => {
             let done = if *suspends { node.suspend().await } else { node.resume().await };
             done.and_then(|()| node.status())
@@ -90,16 +120,27 @@ async fn run_step(
         }
         Call::Watch(statement) => subscriptions.watch(node, statement, &step.outcomes[0]).await,
         Call::WatchNext(arrives) => subscriptions.watch_next(*arrives, &step.outcomes[0]).await,
-        Call::Token(..) if node.status().is_ok_and(|status| status.address.is_none()) => {
-            return Ok(());
-        }
         Call::Token(action, name) => {
             subscriptions.token(node, *action, name, &step.outcomes[0]).await
         }
         Call::Feed(call) => subscriptions.feed(node, call, &step.outcomes[0]).await,
-    };
+    }
+}
+
+/// Runs one step on a node and describes any mismatch.
+async fn run_step(
+    node: &Node,
+    state: &mut State,
+    step: &Step,
+    consistency: Option<Consistency>,
+) -> Result<(), String> {
+    let is_standalone = || node.status().is_ok_and(|status| status.address.is_none());
+    if matches!(step.call, Call::Token(..)) && is_standalone() {
+        return Ok(());
+    }
+    let result = call(node, state, step, consistency).await;
     if let Some(expected) = step.in_transaction
-        && expected != session.in_transaction()
+        && expected != state.session.in_transaction()
     {
         return Err(format!("in_transaction is not {expected}, after {result:?}"));
     }
@@ -108,7 +149,9 @@ async fn run_step(
         (Ok(Some(difference)), None) => Err(difference),
         (Ok(_), Some(expected)) => Err(format!("succeeded instead of failing with {expected:?}")),
         (Err(error), Some(expected))
-            if error.kind().as_str() == expected.kind && error.code().as_str() == expected.code =>
+            if error.kind().as_str() == expected.kind
+                && error.code().as_str() == expected.code
+                && error.maybe_applied() == expected.maybe_applied =>
         {
             Ok(())
         }
@@ -140,28 +183,24 @@ async fn run(case: &Case, nodes: &[Node], via: usize, p: &str) -> Result<(), Str
     let open = |node: &Node| {
         node.session(SessionOptions::default()).map_err(|e| format!("a session: {e:?}"))
     };
-    let session = open(&nodes[via])?;
-    let mut subscriptions = Subscriptions::default();
+    let mut state = State {
+        prefix: p.to_owned(),
+        session: open(&nodes[via])?,
+        subscriptions: Subscriptions::default(),
+        recorded: databases::Recorded::default(),
+    };
     for step in case.steps(p)? {
         let on = |n: usize, e: String| format!("on n{}: {}\n{e}", n + 1, step.sql());
-        run_step(&nodes[via], &session, &mut subscriptions, &step, level)
-            .await
-            .map_err(|e| on(via, e))?;
+        run_step(&nodes[via], &mut state, &step, level).await.map_err(|e| on(via, e))?;
         if matches!(step.call, Call::Query(_)) {
             for (n, other) in nodes.iter().enumerate().filter(|(n, _)| *n != via) {
-                run_step(
-                    other,
-                    &session,
-                    &mut subscriptions,
-                    &step,
-                    Some(Consistency::Acknowledged),
-                )
-                .await
-                .map_err(|e| on(n, e))?;
+                run_step(other, &mut state, &step, Some(Consistency::Acknowledged))
+                    .await
+                    .map_err(|e| on(n, e))?;
             }
         }
     }
-    subscriptions.close_consumer().await;
+    state.subscriptions.close_consumer().await;
     Ok(())
 }
 
@@ -199,22 +238,6 @@ async fn clean_up(node: &Node, prefix: &str) -> Result<(), String> {
         let drop = format!("DROP {kind} \"{}\"", name.replace('"', "\"\""));
         node.execute(drop.clone(), ()).await.map_err(|e| format!("{drop}: {e:?}"))?;
     }
-}
-
-async fn open_cluster(directory: &Path) -> Vec<Node> {
-    let addresses: Vec<_> = (0..3).map(|_| free_address()).collect();
-    let mut nodes = Vec::new();
-    for (i, address) in addresses.iter().enumerate() {
-        let id = format!("n{}", i + 1);
-        let config = Config::new(directory.join(&id))
-            .node_id(id)
-            .listen(address)
-            .join(addresses[..usize::from(i > 0)].iter())
-            .secret("conformance")
-            .timeout(TIMEOUT);
-        nodes.push(Node::open(config).await.expect("the node opens"));
-    }
-    nodes
 }
 
 fn report(failures: &[String], run: usize) {
@@ -275,8 +298,7 @@ async fn in_a_client() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn each_node_of_a_cluster() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let nodes = open_cluster(directory.path()).await;
-    let (failures, runs) = run_all(&nodes, "of three").await;
+    let cluster = TestCluster::start_with(3, |config| config.timeout(TIMEOUT)).await.unwrap();
+    let (failures, runs) = run_all(cluster.nodes(), "of three").await;
     report(&failures, runs);
 }

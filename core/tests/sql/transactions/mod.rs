@@ -1,4 +1,4 @@
-//! Interactive transactions read their own writes, validate their reads at commit, and block no
+//! Optimistic transactions read their own writes, validate their reads at commit, and block no
 //! other caller.
 
 mod client;
@@ -16,7 +16,7 @@ use quorumlite::{
 };
 
 use crate::support::sessions::spawn_waiter;
-use crate::support::{self, Cluster, equal_content, eventually, integer, query};
+use crate::support::{self, Cluster, equal_content, eventually, integer, optimistic, query};
 
 async fn standalone(schema: &[&str]) -> (tempfile::TempDir, Node) {
     let dir = tempfile::tempdir().unwrap();
@@ -26,7 +26,7 @@ async fn standalone(schema: &[&str]) -> (tempfile::TempDir, Node) {
 }
 
 fn begin(node: &Node) -> Transaction {
-    node.begin(TransactionOptions::default()).unwrap()
+    node.begin(optimistic()).unwrap()
 }
 
 async fn read(transaction: &Transaction, sql: &str) -> i64 {
@@ -211,7 +211,8 @@ async fn an_immediate_transaction_holds_the_write_lock_until_it_ends() {
     let idle_timeout = 10 * support::TEST_TIMEOUT;
     let mut expected = 0;
     for (i, commits) in [(0, true), (1, true), (2, false), (0, false)] {
-        let options = TransactionOptions { mode, idle_timeout, ..TransactionOptions::default() };
+        let options =
+            TransactionOptions { mode: Some(mode), idle_timeout, ..TransactionOptions::default() };
         let transaction = cluster.nodes[i].begin(options).unwrap();
         assert_eq!(read(&transaction, "SELECT n FROM t").await, expected);
         let waiter = spawn_waiter(&cluster.nodes[(i + 1) % 3], "UPDATE t SET n = n + 1").await;

@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Instant;
 
 use quorumlite_base::env::{self, blocking};
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
@@ -154,7 +154,7 @@ impl Outbox {
             "the outbox still has pending writes{}; they will be sent when possible",
             cause.unwrap_or_default()
         );
-        Err(Error::new(ErrorCode::Timeout, message))
+        Err(Error::new(ErrorCode::Timeout, message).with_effect(Effect::Unknown))
     }
 
     /// Runs `work` on a blocking thread. Once started, it finishes even if the caller leaves.

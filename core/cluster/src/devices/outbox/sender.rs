@@ -164,7 +164,10 @@ fn outcome(result: CommandResult) -> Result<(u64, Option<Error>)> {
     };
     match (error.code(), error.index()) {
         // The database may be gone for ever, and writes to others must not wait for it.
-        (ErrorCode::ForbiddenDatabase, index) => Ok((index.unwrap_or(0), Some(error))),
+        // An earlier attempt may have reached it.
+        (ErrorCode::ForbiddenDatabase, index) => {
+            Ok((index.unwrap_or(0), Some(error.after_changes())))
+        }
         (ErrorCode::OutboxOrder | ErrorCode::ExpiredIdentity | ErrorCode::ForbiddenToken, _)
         | (_, None) => Err(error),
         (ErrorCode::ResultDropped, Some(index)) => Ok((index, None)),

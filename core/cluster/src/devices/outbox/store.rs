@@ -83,7 +83,9 @@ impl Store {
         let position = Some(OutboxPosition { device, sequence: id, ..last });
         let path = self.path(id, false);
         self.save(&path, &OutboxRecord { position, statements, error: None, database })
-            .inspect_err(|_| _ = remove(&path))?;
+            .inspect_err(|_| _ = remove(&path))
+            // The removal is not synced, so the write may be sent after a restart.
+            .map_err(Error::after_changes)?;
         self.pending.insert(id);
         self.last = position;
         Ok(id)
@@ -177,7 +179,7 @@ impl Store {
         let record = load(&self.path(id, rejected))?;
         Ok(record.filter(|record: &OutboxRecord| record.id() == id).unwrap_or_else(|| {
             let message = "the file of this write is damaged, so its statements are lost";
-            let error = Error::new(ErrorCode::CorruptionDirectory, message);
+            let error = Error::new(ErrorCode::CorruptionDirectory, message).after_changes();
             let position = Some(OutboxPosition { sequence: id, ..OutboxPosition::default() });
             OutboxRecord { position, error: Some((&error).into()), ..OutboxRecord::default() }
         }))

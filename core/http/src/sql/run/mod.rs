@@ -12,7 +12,9 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
-use quorumlite::{Consistency, Error, ErrorCode, ErrorKind, Node, Result, Statement, Transaction};
+use quorumlite::{
+    Consistency, Database, Error, ErrorCode, ErrorKind, Result, Statement, Transaction,
+};
 
 use super::options::Options;
 use super::output::{Outcome, Output};
@@ -21,7 +23,7 @@ use super::response::Chunks;
 use crate::error::ApiError;
 
 struct Run {
-    node: Node,
+    database: Database,
     options: Options,
     output: Output,
     /// The snapshot that the reads of a read-only `transaction` share.
@@ -37,14 +39,14 @@ struct Run {
 /// Runs `plan`, and returns the last chunk of the response. After an error, nothing was applied or
 /// sent.
 pub(super) async fn run(
-    node: Node,
+    database: Database,
     options: Options,
     plan: Plan,
     chunks: Chunks,
 ) -> Result<Vec<u8>, ApiError> {
     let output = Output::new(options.format, chunks);
     let mut run = Run {
-        node,
+        database,
         options,
         output,
         snapshot: None,
@@ -95,7 +97,7 @@ impl Run {
             self.run_list(plan.steps.into()).await;
             if self.options.raft_index && self.options.level == Consistency::Linearizable && !writes
             {
-                self.index = self.node.status().map_or(0, |status| status.applied_index);
+                self.index = self.database.node().status().map_or(0, |status| status.applied_index);
             }
         }
         Ok(())
@@ -125,7 +127,7 @@ impl Run {
                 Kind::Blank => Ok(Outcome::default()),
                 Kind::Write => {
                     let options = self.write_options(step);
-                    self.node.execute_with(statement, options).await.map(Outcome::from)
+                    self.database.execute_with(statement, options).await.map(Outcome::from)
                 }
                 _ => self.read(&statement).await,
             };

@@ -20,7 +20,7 @@ impl Run {
     pub(super) async fn read(&self, statement: &Statement) -> Result<Outcome> {
         if self.snapshot.is_none()
             && !self.options.qualify_columns
-            && let Ok(Some(rows)) = self.node.try_query_inline(statement, &self.read_options())
+            && let Ok(Some(rows)) = self.database.try_query_inline(statement, &self.read_options())
         {
             return Ok(rows.into());
         }
@@ -31,21 +31,23 @@ impl Run {
         let Statement { sql, params, .. } = statement;
         let rows = match &self.snapshot {
             Some(snapshot) => snapshot.query(sql.clone(), params.clone()).await,
-            None => self.node.query_with(statement.clone(), self.read_options()).await,
+            None => self.database.query_with(statement.clone(), self.read_options()).await,
         };
         let is_pragma = first_keyword(sql).eq_ignore_ascii_case("PRAGMA");
         let mut outcome = match rows {
             Err(error) if error.code() == ErrorCode::BusyResultTooLarge => {
                 let stream = match &self.snapshot {
                     Some(snapshot) => snapshot.query_stream(sql.clone(), params.clone()).await?,
-                    None => self.node.query_stream(statement.clone(), self.read_options()).await?,
+                    None => {
+                        self.database.query_stream(statement.clone(), self.read_options()).await?
+                    }
                 };
                 Outcome { stream: Some(stream), ..Outcome::default() }
             }
             // Only a session has connection settings. This one runs a single statement of the
             // client, which therefore cannot both clear `query_only` and write.
             Err(error) if error.code() == ErrorCode::ForbiddenPragma && is_pragma => {
-                let session = self.node.session(self.session_options())?;
+                let session = self.database.session(self.session_options())?;
                 session.execute("PRAGMA query_only = ON", ()).await?;
                 Outcome::from(session.execute(sql.clone(), params.clone()).await?)
             }
@@ -53,7 +55,7 @@ impl Run {
         };
         if self.options.qualify_columns && !is_pragma {
             outcome.names =
-                qualified_names(&self.node.session(self.session_options())?, sql).await?;
+                qualified_names(&self.database.session(self.session_options())?, sql).await?;
         }
         Ok(outcome)
     }
@@ -74,7 +76,7 @@ impl Run {
             Some(_) => self.read(&Statement::from("SELECT 1")).await.map(drop),
             None => Ok(()),
         };
-        let snapshot = is_fresh.and_then(|()| self.node.begin(options));
+        let snapshot = is_fresh.and_then(|()| self.database.begin(options));
         match snapshot {
             Ok(snapshot) => self.snapshot = Some(snapshot),
             Err(error) => self.abort(error).await,

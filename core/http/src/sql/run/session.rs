@@ -21,7 +21,7 @@ impl Run {
         let transaction_mode =
             if writes { TransactionMode::Immediate } else { TransactionMode::Deferred };
         let session =
-            self.node.session(SessionOptions { transaction_mode, ..self.session_options() })?;
+            self.database.session(SessionOptions { transaction_mode, ..self.session_options() })?;
         if self.options.transaction {
             session.execute("BEGIN", ()).await?;
         }

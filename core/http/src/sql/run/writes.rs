@@ -1,8 +1,8 @@
 //! Sends several writes without the write lock, and without a sync for each.
 
 use quorumlite::{
-    Consistency, Error, ErrorCode, Result, Statement, TransactionOptions, TransactionResult,
-    WriteOptions,
+    Consistency, Error, ErrorCode, Result, Statement, TransactionMode, TransactionOptions,
+    TransactionResult, WriteOptions,
 };
 
 use super::{Run, is_fatal};
@@ -21,7 +21,7 @@ impl Run {
             .into_iter()
             .map(|(step, statement)| (step, (statement, self.options.key_at(step.position))))
             .unzip();
-        let results = self.node.execute_each(writes, self.options.timeout).await;
+        let results = self.database.execute_each(writes, self.options.timeout).await;
         match results {
             Ok(results) => {
                 for (step, result) in steps.into_iter().zip(results) {
@@ -69,7 +69,7 @@ impl Run {
     /// Sends `steps` as one command, and reports their results. It does not report its error.
     async fn write_batch(&mut self, steps: &[(SentStatement, Statement)]) -> Result<()> {
         let options = self.write_options(steps[0].0);
-        let results = self.node.execute_batch_with(statements(steps), options).await?;
+        let results = self.database.execute_batch_with(statements(steps), options).await?;
         for ((step, _), result) in steps.iter().zip(results) {
             _ = self.report(*step, Ok(result.into())).await;
         }
@@ -81,7 +81,8 @@ impl Run {
         &self,
         steps: &[(SentStatement, Statement)],
     ) -> Result<Vec<TransactionResult>> {
-        let transaction = self.node.begin(TransactionOptions {
+        let transaction = self.database.begin(TransactionOptions {
+            mode: Some(TransactionMode::Optimistic),
             consistency: Some(Consistency::Session),
             timeout: self.options.timeout,
             ..TransactionOptions::default()

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::system;
 
@@ -142,12 +142,12 @@ impl Adoption {
         let read = |number, page: &mut [u8]| Ok(writer.read(number, page)?);
         let content = encoder.encode(None, 1..=shape.page_count, read, &mut send)?;
         let adopted = content.result();
+        let mut first_page = shape.zeros();
+        writer.read(1, &mut first_page)?;
         send(content)?;
 
         // The journal mode needs a commit of its own, so that the first one describes the file as
         // it is.
-        let mut first_page = shape.zeros();
-        writer.read(1, &mut first_page)?;
         if had_wal || !shows_wal(&first_page) {
             return Ok(());
         }
@@ -157,8 +157,8 @@ impl Adoption {
             Ok(())
         };
         let encoder = ChangeEncoder { database: name, base: adopted, shape };
-        let journal_mode = encoder.encode(Some(writer), [1], read, &mut send)?;
-        send(journal_mode)
+        let journal_mode = encoder.encode(Some(writer), [1], read, &mut send);
+        journal_mode.and_then(send).map_err(|error| error.with_effect(Effect::Unknown))
     }
 
     /// Two databases in one file would overwrite each other's pages.

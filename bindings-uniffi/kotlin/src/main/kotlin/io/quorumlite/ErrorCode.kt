@@ -233,6 +233,11 @@ public object ErrorCode {
      * write was not applied.
      */
     public const val CONFIG_KEY_REUSED: String = "CONFIG_KEY_REUSED"
+    /**
+     * A write through the database was called within a transaction that holds its write lock,
+     * so each would have waited for the other. The write was not sent.
+     */
+    public const val CONFIG_DEADLOCK: String = "CONFIG_DEADLOCK"
     /** A transaction or one of its streams was used after the commit or rollback. */
     public const val CONFIG_TRANSACTION_OVER: String = "CONFIG_TRANSACTION_OVER"
     /**

@@ -69,7 +69,7 @@ public enum class TransactionMode {
     DEFERRED,
     /**
      * Like BEGIN IMMEDIATE: the first statement waits for the write lock, so that no other
-     * write can conflict. Use it if conflicts are likely or costly.
+     * write can conflict.
      */
     IMMEDIATE,
 }
@@ -82,7 +82,7 @@ internal fun io.quorumlite.ffi.TransactionMode.toPublic() = TransactionMode.entr
 public enum class BackupFormat {
     /** A plain SQLite file, which can also be opened without write access. */
     SQLITE,
-    /** A SQL script, for the `sqlite3` shell or `Node.executeScriptFile`. */
+    /** A SQL script, for the `sqlite3` shell or `Database.executeScriptFile`. */
     SQL,
 }
 
@@ -145,8 +145,11 @@ public data class Config(
      * every call. The default is 10 seconds and the maximum is one day.
      */
     val timeout: Duration? = null,
-    /** The consistency level of reads that do not specify one. */
-    val consistency: Consistency = Consistency.SESSION,
+    /**
+     * The consistency level of reads that do not specify one. The default is `acknowledged`,
+     * which needs a majority of the cluster, or `session` on a dial-out replica.
+     */
+    val consistency: Consistency? = null,
     /**
      * The size in bytes that the Raft log may reach before its applied and durable entries are
      * purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
@@ -331,7 +334,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     insecure = insecure,
     role = role.toNative(),
     timeout = timeout?.let { seconds(it, "timeout") },
-    consistency = consistency.toNative(),
+    consistency = consistency?.toNative(),
     maxLogBytes = maxLogBytes?.let { bytes(it, "maxLogBytes") },
     checkInterval = checkInterval?.let { seconds(it, "checkInterval") },
     failureDomain = failureDomain?.let { text(it, "failureDomain") },
@@ -895,7 +898,7 @@ public data class FeedInfo(
      * them.
      */
     val webhookUrl: String?,
-    /** Whether the webhook is paused after a restore. See `Node.resumeFeed`. */
+    /** Whether the webhook is paused after a restore. See `Database.resumeFeed`. */
     val paused: Boolean,
     /** Why this node's last attempt to send the webhook failed, if it did. */
     val error: String?,

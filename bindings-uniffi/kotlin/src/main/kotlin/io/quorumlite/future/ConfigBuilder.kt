@@ -92,7 +92,10 @@ public class ConfigBuilder(dir: String) {
     public fun timeout(value: Duration): ConfigBuilder =
         apply { config = config.copy(timeout = value.toKotlinDuration()) }
 
-    /** The consistency level of reads that do not specify one. */
+    /**
+     * The consistency level of reads that do not specify one. The default is `acknowledged`,
+     * which needs a majority of the cluster, or `session` on a dial-out replica.
+     */
     public fun consistency(value: Consistency): ConfigBuilder =
         apply { config = config.copy(consistency = value) }
 

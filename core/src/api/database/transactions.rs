@@ -2,12 +2,12 @@
 
 use quorumlite_base::error::Result;
 
-use super::Node;
+use super::Database;
 use crate::api::session::{Session, SessionOptions};
 use crate::api::transaction::{Attempts, Transaction};
 use crate::connection::TransactionOptions;
 
-impl Node {
+impl Database {
     /// Runs `work` in a [`Transaction`] and commits, or rolls back if `work` fails. **`work` may
     /// run more than once**: a conflict retries it, up to 10 times, so its side effects must be
     /// safe to repeat. If `work` commits or rolls back itself, its value is returned unchanged.
@@ -51,10 +51,10 @@ impl Node {
         self.transaction_with(TransactionOptions::default(), work).await
     }
 
-    /// Like [`Node::transaction`], with options.
+    /// Like [`Database::transaction`], with options.
     ///
     /// # Errors
-    /// As [`Node::transaction`], and `AlreadyCommitted` if a transaction with the same idempotency
+    /// As [`Database::transaction`], and `AlreadyCommitted` if a transaction with the same idempotency
     /// key has already committed.
     pub async fn transaction_with<T, F, Fut>(
         &self,
@@ -68,13 +68,14 @@ impl Node {
         self.attempts(options).run(work).await
     }
 
-    /// Returns the retry policy of [`Node::transaction`], for callers that write their own loop.
+    /// Returns the retry policy of [`Database::transaction`], for callers that write their own loop.
     pub fn attempts(&self, options: TransactionOptions) -> Attempts {
         Attempts::new(&self.backend, options)
     }
 
-    /// Begins a [`Transaction`], which holds no resources before its first statement. If the commit
-    /// fails with `Conflict`, run it again; [`Node::transaction`] does that automatically.
+    /// Begins a [`Transaction`], which holds no resources before its first statement. A failover, or
+    /// a concurrent write in the optimistic mode, can make it fail with `Conflict`. Run it again
+    /// then; [`Database::transaction`] does that automatically.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -88,9 +89,17 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// `Closed`; `Config` for an invalid idempotency key.
+    /// `Closed`; `Config` for an invalid idempotency key, or within the function of a transaction
+    /// that holds the write lock (`CONFIG_DEADLOCK`).
     pub fn begin(&self, options: TransactionOptions) -> Result<Transaction> {
-        Transaction::new(&self.backend, options, 0)
+        self.attempts(options).begin()
+    }
+
+    /// For bindings, which know the transactions that enclose a call: fails with `CONFIG_DEADLOCK`
+    /// if a write to this database would wait for `enclosing`.
+    #[doc(hidden)]
+    pub fn check_write_within(&self, enclosing: &Transaction) -> Result<()> {
+        enclosing.check_allows_write(&self.backend)
     }
 
     /// Opens a [`Session`], a SQLite-style connection. There is no limit on their number.

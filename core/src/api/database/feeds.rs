@@ -7,10 +7,10 @@ use quorumlite_base::changes::{Commit, FeedOptions};
 use quorumlite_base::error::Result;
 use quorumlite_base::status::FeedInfo;
 
-use super::Node;
+use super::Database;
 use crate::api::feed::{Feed, catalog, source};
 
-impl Node {
+impl Database {
     /// Creates the feed `name`, which records the net changes of each later commit of this handle's
     /// database until they are acknowledged. Does
     /// nothing if the feed exists with the same definition, so every instance may call it at start.
@@ -18,7 +18,7 @@ impl Node {
     /// # Errors
     /// `Config`: `CONFIG_FEED` for an invalid name, table, size limit or URL; `CONFIG_EXISTS`
     /// if the feed has another definition.
-    /// Otherwise as [`Node::execute`].
+    /// Otherwise as [`Database::execute`].
     pub fn create_feed(
         &self,
         name: &str,
@@ -31,7 +31,7 @@ impl Node {
     /// Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_FEED_UNKNOWN`) if there is no such feed. Otherwise as [`Node::execute`].
+    /// `Config` (`CONFIG_FEED_UNKNOWN`) if there is no such feed. Otherwise as [`Database::execute`].
     pub fn drop_feed(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
         let name = self.full_name(name);
         boxed(async move { catalog::remove(&self.backend, &name?).await })
@@ -40,7 +40,7 @@ impl Node {
     /// Lets a cluster that was restored from a backup send the webhook of the feed `name`.
     ///
     /// # Errors
-    /// As [`Node::drop_feed`].
+    /// As [`Database::drop_feed`].
     pub fn resume_feed(&self, name: &str) -> impl Future<Output = Result<()>> + Send {
         let name = self.full_name(name);
         boxed(async move { catalog::resume(&self.backend, &name?).await })
@@ -50,12 +50,12 @@ impl Node {
     /// reads.
     ///
     /// # Errors
-    /// As [`Node::query`].
+    /// As [`Database::query`].
     pub fn feeds(&self) -> impl Future<Output = Result<Vec<FeedInfo>>> + Send {
         boxed(catalog::list(&self.backend))
     }
 
-    /// As [`Node::feeds`], for all databases.
+    /// As [`Database::feeds`], for all databases.
     #[doc(hidden)]
     pub fn all_feeds(&self) -> impl Future<Output = Result<Vec<FeedInfo>>> + Send {
         boxed(catalog::list_all(&self.backend))
@@ -104,11 +104,11 @@ impl Node {
         boxed(async move { source::read(&self.backend, name?, after, timeout).await })
     }
 
-    /// Acknowledges all commits up to `position`, for callers of [`Node::read_feed`]. Unlike
+    /// Acknowledges all commits up to `position`, for callers of [`Database::read_feed`]. Unlike
     /// [`Feed::ack`], it is not limited to the active consumer.
     ///
     /// # Errors
-    /// As [`Node::feed`] and [`Node::execute`]; `CONFIG_FEED` if the feed has not reached
+    /// As [`Database::feed`] and [`Database::execute`]; `CONFIG_FEED` if the feed has not reached
     /// `position`.
     pub fn ack_feed(&self, name: &str, position: u64) -> impl Future<Output = Result<()>> + Send {
         let name = self.full_name(name);

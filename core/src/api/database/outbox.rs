@@ -9,17 +9,18 @@ use quorumlite_cluster::codec::{statement_from_proto, statement_to_proto, statem
 use quorumlite_cluster::proto::OutboxRecord;
 use tokio::sync::oneshot;
 
-use super::Node;
+use super::Database;
 use crate::backend::Route;
 use crate::ipc::protocol::outbox_call::Call;
 use crate::ipc::protocol::reply::Body;
 use crate::ipc::protocol::{Empty, OutboxCall, OutboxRecords, body_of, request};
 use crate::local::LocalNode;
 
-impl Node {
-    /// The durable outbox of this node's directory, which all its handles and processes share.
+impl Database {
+    /// The durable outbox of the node's directory, which all its handles and processes share. The
+    /// writes that are added through the result go to this database.
     pub fn outbox(&self) -> Outbox {
-        Outbox { node: self.clone() }
+        Outbox { database: self.clone() }
     }
 }
 
@@ -32,7 +33,7 @@ impl Node {
 /// Every call may fail with `Closed`, or with `Unavailable` (`DISK_ERROR`) if the disk fails.
 #[derive(Debug, Clone)]
 pub struct Outbox {
-    node: Node,
+    database: Database,
 }
 
 /// A pending or rejected write of an [`Outbox`].
@@ -78,7 +79,7 @@ impl Outbox {
         &self,
         statements: I,
     ) -> impl Future<Output = Result<u64>> + Send + use<I> {
-        let sql = self.node.backend.sql();
+        let sql = self.database.backend.sql();
         let encode = |statement: Statement| {
             let settings = statement.settings.or(sql.settings);
             statement_to_proto(&Statement { settings, ..statement })
@@ -94,15 +95,15 @@ impl Outbox {
     fn add_record(&self, record: OutboxRecord) -> Boxed<'static, Result<u64>> {
         let this = self.clone();
         let (done, next) = oneshot::channel();
-        let previous = self.node.last_outbox_add.lock().replace(next);
-        let task = self.node.backend.runtime().spawn(async move {
+        let previous = self.database.last_outbox_add.lock().replace(next);
+        let task = self.database.backend.runtime().spawn(async move {
             let _done = done;
             if let Some(previous) = previous {
                 _ = previous.await;
             }
             body_of!(Number, this.call(Call::Add(record), None).await?)
         });
-        boxed(async move { task.await.map_err(|e| Error::closed().with_source(e))? })
+        boxed(async move { task.await.map_err(|e| Error::interrupted().with_source(e))? })
     }
 
     /// The writes without a known outcome, oldest first. An applied write stays in this list until
@@ -155,8 +156,8 @@ impl Outbox {
         timeout: Option<Duration>,
     ) -> Boxed<'_, Result<Option<Body>>> {
         let body = |call| request::Body::Outbox(OutboxCall { call: Some(call) });
-        match (self.node.backend.route(), call) {
-            (_, Call::Add(_)) if self.node.backend.sql().fence.is_some() => boxed(async {
+        match (self.database.backend.route(), call) {
+            (_, Call::Add(_)) if self.database.backend.sql().fence.is_some() => boxed(async {
                 let message = "the one active instance of `quorumlite run` cannot use the outbox, \
                                which would send its writes after it has been replaced: write \
                                directly, or use --instances all";

@@ -3,22 +3,20 @@
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
-use quorumlite_archive::StoredBackup;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::Result;
 use quorumlite_base::host::disk::backup_failed;
 
-use super::Node;
+use super::Database;
 use crate::api::backup::{
     Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload, backup, load,
     load_warnings,
 };
-use crate::ipc::protocol::reply::Body;
-use crate::ipc::protocol::{Empty, admin_call, unexpected};
+use crate::api::transaction::check_enclosing;
 
-impl Node {
-    /// Writes an online backup of this node's database to `path`. It is a consistent snapshot that
+impl Database {
+    /// Writes an online backup of this database to `path`. It is a consistent snapshot that
     /// includes everything this handle has written or read. It neither waits for readers nor
     /// blocks writers.
     ///
@@ -50,11 +48,11 @@ impl Node {
         backup(&self.backend, path.into(), options).await
     }
 
-    /// Like [`Node::backup`], but writes to `to`, which may block, and flushes it. Writing starts
+    /// Like [`Database::backup`], but writes to `to`, which may block, and flushes it. Writing starts
     /// after the whole backup is checked. `overwrite` is ignored.
     ///
     /// # Errors
-    /// As [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) if `to` fails.
+    /// As [`Database::backup`]; `Unavailable` (`BACKUP_FAILED`) if `to` fails.
     pub async fn backup_to(
         &self,
         mut to: impl Write + Send + 'static,
@@ -80,45 +78,16 @@ impl Node {
         }
     }
 
-    /// Like [`Node::backup`], one step at a time, starting at the first [`Backup::next`]. Without a
+    /// Like [`Database::backup`], one step at a time, starting at the first [`Backup::next`]. Without a
     /// `path`, the steps carry the bytes, which are staged in the data directory.
     pub fn begin_backup(&self, path: Option<PathBuf>, options: BackupOptions) -> Backup {
         Backup::new(&self.backend, path, options)
     }
 
-    /// Lists this cluster's full backups in the store of
-    /// [`Config::backups`](crate::Config::backups), oldest first. Returns `None` if this node lacks
-    /// that option.
+    /// Returns the bytes that [`Database::backup`] would write. They are staged in the data directory.
     ///
     /// # Errors
-    /// `Forbidden` (`FORBIDDEN_CREDENTIALS`) or `Unavailable` (`BACKUP_FAILED`) if the store cannot
-    /// be listed; `Closed`.
-    pub fn stored_backups(&self) -> impl Future<Output = Result<Option<Vec<StoredBackup>>>> + Send {
-        boxed(async move {
-            match self.ask(admin_call::Call::StoredBackups(Empty {}), None).await? {
-                Some(Body::StoredBackups(list)) => {
-                    Ok(Some(list.backups.into_iter().map(Into::into).collect()))
-                }
-                None => Ok(None),
-                _ => Err(unexpected()),
-            }
-        })
-    }
-
-    /// Syncs this node's database files, which raises [`Status::durable_index`](crate::Status) to
-    /// the applied index. Writes are durable without it: it only shortens the replay of the log
-    /// after a power failure. It also checkpoints each database, as far as open snapshots allow.
-    ///
-    /// # Errors
-    /// `Closed`, or a disk failure, which may stop the node.
-    pub async fn sync_database(&self) -> Result<()> {
-        self.ask(admin_call::Call::SyncDatabase(Empty {}), None).await.map(drop)
-    }
-
-    /// Returns the bytes that [`Node::backup`] would write. They are staged in the data directory.
-    ///
-    /// # Errors
-    /// As [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) if memory runs out.
+    /// As [`Database::backup`]; `Unavailable` (`BACKUP_FAILED`) if memory runs out.
     pub async fn serialize(&self) -> Result<Vec<u8>> {
         let backup = self.begin_backup(None, BackupOptions::default());
         let mut content = Vec::new();
@@ -142,7 +111,7 @@ impl Node {
     /// anything changes. Its pages then replace the database's in one transaction, which holds the
     /// write lock and goes through the log, so each node temporarily needs about four times its
     /// size in free space. Open connections carry on, and feeds record the difference. Locks,
-    /// idempotency keys and tokens are kept. Any [warnings about the settings](Node::load_warnings)
+    /// idempotency keys and tokens are kept. Any [warnings about the settings](Database::load_warnings)
     /// are logged and returned.
     ///
     /// ```
@@ -157,31 +126,33 @@ impl Node {
     ///
     /// # Errors
     /// `Config` (`CONFIG_LOAD`) if the file is unreadable or damaged, or has another text encoding.
-    /// Otherwise as [`Node::execute`].
+    /// Otherwise as [`Database::execute`].
     pub async fn load(
         &self,
         path: impl Into<PathBuf>,
         options: LoadOptions,
     ) -> Result<BackupSummary> {
+        check_enclosing(&self.backend)?;
         load(&self.backend, path.into(), options).await
     }
 
-    /// Like [`Node::load`], but reads from `from`, which may block. This node needs space for one
+    /// Like [`Database::load`], but reads from `from`, which may block. This node needs space for one
     /// more copy.
     ///
     /// # Errors
-    /// As [`Node::load`].
+    /// As [`Database::load`].
     pub async fn load_from(
         &self,
         from: impl Read + Send + 'static,
         options: LoadOptions,
     ) -> Result<BackupSummary> {
+        check_enclosing(&self.backend)?;
         let upload = self.begin_load();
         self.backend.cancel_with(&options.cancel).unless(upload.write_all(from)).await?;
         upload.finish(options).await
     }
 
-    /// Like [`Node::load`], for a file that the caller supplies in chunks.
+    /// Like [`Database::load`], for a file that the caller supplies in chunks.
     pub fn begin_load(&self) -> Upload {
         Upload::new(&self.backend)
     }
@@ -192,7 +163,7 @@ impl Node {
     /// dump.
     ///
     /// # Errors
-    /// As [`Node::query`].
+    /// As [`Database::query`].
     pub fn load_warnings(&self) -> impl Future<Output = Result<Vec<String>>> + Send {
         boxed(load_warnings(&self.backend))
     }

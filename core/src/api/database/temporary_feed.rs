@@ -6,7 +6,7 @@ use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::error::Result;
 use quorumlite_base::random::random_u64;
 
-use super::Node;
+use super::Database;
 use crate::backend::Route;
 use crate::ipc::client::RemoteObject;
 use crate::ipc::protocol::admin_call::Call;
@@ -21,7 +21,7 @@ pub struct TemporaryFeed {
     _stop: CancelOnDrop,
 }
 
-impl Node {
+impl Database {
     /// Registers the name of a temporary feed with the owner, and with each of its successors.
     #[doc(hidden)]
     pub fn temporary_feed(&self) -> impl Future<Output = Result<TemporaryFeed>> + Send {

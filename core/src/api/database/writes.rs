@@ -13,13 +13,14 @@ use quorumlite_base::statement::{ExecuteResult, Params, Statement};
 use quorumlite_cluster::check_size;
 use quorumlite_sqlite::unreadable_script;
 
-use super::Node;
+use super::Database;
 use crate::api::bulk;
 use crate::api::script::{ScriptSummary, execute_script};
+use crate::api::transaction::check_enclosing;
 use crate::local::write_queue::QueuedWrite;
 use crate::options::WriteOptions;
 
-impl Node {
+impl Database {
     /// Runs one SQL statement that writes. Any node accepts it. On return, the write is on the
     /// disks of a majority of the voters. It is retried across a failover and never applied twice.
     ///
@@ -42,8 +43,10 @@ impl Node {
     /// # Errors
     /// - `Sql` if the statement or its parameters are invalid.
     /// - `Constraint` if the data violates a constraint.
-    /// - `Forbidden` if the statement needs a [session](Node::session), such as ATTACH or BEGIN.
+    /// - `Forbidden` if the statement needs a [session](Database::session), such as ATTACH or BEGIN.
     /// - `Busy` if a transaction held the write lock for too long, or the statement exceeds 16 MiB.
+    /// - `Config` (`CONFIG_DEADLOCK`) if it is called by the function of a
+    ///   [transaction](Database::transaction) that holds the write lock.
     /// - `Unavailable` if there is no leader or no quorum.
     /// - `Timeout` if the deadline passed. Check [`maybe_applied`](crate::Error::maybe_applied)
     ///   before you retry, or use an [idempotency key](WriteOptions::key).
@@ -52,10 +55,10 @@ impl Node {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<ExecuteResult> {
-        bulk::execute(&self.backend, Statement::new(sql, params), WriteOptions::default()).await
+        self.execute_with(Statement::new(sql, params), WriteOptions::default()).await
     }
 
-    /// Like [`Node::execute`], with a timeout or an idempotency key.
+    /// Like [`Database::execute`], with a timeout or an idempotency key.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -71,14 +74,19 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// As [`Node::execute`], and `Config` if the key is invalid (`CONFIG_INVALID`) or belongs to
+    /// As [`Database::execute`], and `Config` if the key is invalid (`CONFIG_INVALID`) or belongs to
     /// another write (`CONFIG_KEY_REUSED`).
     pub async fn execute_with(
         &self,
         statement: Statement,
         options: WriteOptions,
     ) -> Result<ExecuteResult> {
-        bulk::execute(&self.backend, statement, options).await
+        let trace = self.backend.trace(&statement.sql);
+        let write = async {
+            check_enclosing(&self.backend)?;
+            bulk::execute(&self.backend, statement, options).await
+        };
+        trace.finish(write.await)
     }
 
     /// Runs several statements as one atomic write, and returns a result for each.
@@ -100,7 +108,7 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// As [`Node::execute`]; the message names the statement that failed, counted from 1.
+    /// As [`Database::execute`]; the message names the statement that failed, counted from 1.
     /// `Conflict` if a large batch lost the write lock, in which case nothing was applied.
     pub async fn execute_batch<S: Into<Statement>>(
         &self,
@@ -110,15 +118,75 @@ impl Node {
         self.execute_batch_with(statements, WriteOptions::default()).await
     }
 
-    /// Like [`Node::execute_batch`], with options.
+    /// Like [`Database::execute_batch`], with options.
     ///
     /// # Errors
-    /// As [`Node::execute_batch`] and [`Node::execute_with`].
+    /// As [`Database::execute_batch`] and [`Database::execute_with`].
     pub async fn execute_batch_with(
         &self,
         statements: Vec<Statement>,
         options: WriteOptions,
     ) -> Result<Vec<ExecuteResult>> {
+        let trace = self.backend.trace_batch(&statements);
+        trace.finish(self.write_batch(statements, options).await)
+    }
+
+    /// Runs `sql` once for each of `rows`, as one atomic write of any size. The result has the
+    /// total number of changes, the last inserted rowid, and no rows.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// # node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT UNIQUE)", ()).await?;
+    /// let people = vec![params!["ann"], params!["bob"]];
+    /// let result = node.execute_many("INSERT INTO person(name) VALUES (?)", people).await?;
+    /// assert_eq!(result.rows_affected, 2);
+    /// # node.close().await }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Database::execute_batch`].
+    pub async fn execute_many(
+        &self,
+        sql: impl Into<String>,
+        rows: Vec<Params>,
+    ) -> Result<ExecuteResult> {
+        self.execute_many_with(sql, rows, WriteOptions::default()).await
+    }
+
+    /// Like [`Database::execute_many`], with options.
+    ///
+    /// # Errors
+    /// As [`Database::execute_batch_with`].
+    pub async fn execute_many_with(
+        &self,
+        sql: impl Into<String>,
+        rows: Vec<Params>,
+        options: WriteOptions,
+    ) -> Result<ExecuteResult> {
+        let sql: String = sql.into();
+        let trace = self.backend.trace(&sql);
+        let statements = rows.into_iter().map(|params| Statement::new(&sql, params)).collect();
+        let results = trace.finish(self.write_batch(statements, options).await)?;
+        let mut total = ExecuteResult { index: self.backend.position(), ..Default::default() };
+        for result in results {
+            total.index = result.index;
+            total.rows_affected += result.rows_affected;
+            total.indirect_changes += result.indirect_changes;
+            if result.last_insert_rowid != 0 {
+                total.last_insert_rowid = result.last_insert_rowid;
+            }
+        }
+        Ok(total)
+    }
+
+    async fn write_batch(
+        &self,
+        statements: Vec<Statement>,
+        options: WriteOptions,
+    ) -> Result<Vec<ExecuteResult>> {
+        check_enclosing(&self.backend)?;
         let bytes = statements.iter().map(Statement::size).sum();
         if statements.len() > 1 && check_size(bytes, statements.len()).is_err() {
             return bulk::execute_batch(&self.backend, statements, options).await;
@@ -130,7 +198,7 @@ impl Node {
     /// [idempotency key](WriteOptions::key). Groups of up to 512 writes or 1 MiB share one log
     /// entry, and `timeout` applies to each group.
     ///
-    /// Returns the result of each write, with the errors of [`Node::execute`]. If the cluster does
+    /// Returns the result of each write, with the errors of [`Database::execute`]. If the cluster does
     /// not answer a group, later groups are not sent and have no results.
     ///
     /// # Errors
@@ -144,7 +212,7 @@ impl Node {
     }
 
     /// Queues a write without waiting for its result. [`QueuedWrite::wait`] returns the result, and
-    /// [`Node::flush`] waits for all. Queued writes are sent in groups but succeed or fail
+    /// [`Database::flush`] waits for all. Queued writes are sent in groups but succeed or fail
     /// independently. Each is applied exactly once, in call order, and is retried across failovers.
     ///
     /// The queue is in memory: unsent writes are lost if the process exits, and reads do not see
@@ -175,12 +243,12 @@ impl Node {
         self.enqueue_with(Statement::new(sql, params), WriteOptions::default()).await
     }
 
-    /// Like [`Node::enqueue`], with options; the timeout limits the wait for queue capacity. The
+    /// Like [`Database::enqueue`], with options; the timeout limits the wait for queue capacity. The
     /// call fixes the write's order, not the first poll, and needs no runtime unless the queue is
     /// full. Dropping the future while it waits discards the write.
     ///
     /// # Errors
-    /// As [`Node::enqueue`], and `Config` (`CONFIG_INVALID`) if the key is invalid.
+    /// As [`Database::enqueue`], and `Config` (`CONFIG_INVALID`) if the key is invalid.
     pub fn enqueue_with(
         &self,
         statement: Statement,
@@ -229,13 +297,15 @@ impl Node {
         script: impl Into<String>,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        execute_script(&self.backend, Cursor::new(script.into()), options).await
+        let script: String = script.into();
+        let trace = self.backend.trace(&script);
+        trace.finish(self.execute_script_from(Cursor::new(script), options).await)
     }
 
-    /// Like [`Node::execute_script`], but reads a file of any size.
+    /// Like [`Database::execute_script`], but reads a file of any size.
     ///
     /// # Errors
-    /// As [`Node::execute_script_from`].
+    /// As [`Database::execute_script_from`].
     pub async fn execute_script_file(
         &self,
         path: impl Into<PathBuf>,
@@ -245,19 +315,20 @@ impl Node {
         let file = blocking(move || {
             File::open(&path).map_err(|e| unreadable_script(e).context(path.display()))
         });
-        execute_script(&self.backend, file.await?, options).await
+        self.execute_script_from(file.await?, options).await
     }
 
-    /// Like [`Node::execute_script`], but reads a stream, which may be compressed with gzip. Beyond
+    /// Like [`Database::execute_script`], but reads a stream, which may be compressed with gzip. Beyond
     /// 8 MiB it is read while its transaction is open, so it must not pause for a minute.
     ///
     /// # Errors
-    /// As [`Node::execute_script`], and `Unavailable` (`DISK_ERROR`) if reading fails.
+    /// As [`Database::execute_script`], and `Unavailable` (`DISK_ERROR`) if reading fails.
     pub async fn execute_script_from<R: Read + Send + 'static>(
         &self,
         script: R,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
+        check_enclosing(&self.backend)?;
         execute_script(&self.backend, script, options).await
     }
 }

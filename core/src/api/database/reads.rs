@@ -1,19 +1,21 @@
 //! Reads outside a transaction.
 
+use futures_util::FutureExt;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Params, Rows, Statement};
+use serde::de::DeserializeOwned;
 
-use super::Node;
+use super::Database;
 use crate::api::watch::{Watch, WrittenTables, written_tables};
 use crate::connection::query_stream;
 use crate::connection::row_stream::RowStream;
 use crate::options::ReadOptions;
 
-impl Node {
+impl Database {
     /// Runs one SQL statement that only reads, and returns all its rows.
     ///
-    /// It uses the node's [consistency level](crate::Consistency). By default, the local replica
-    /// answers, and the result includes this handle's earlier writes.
+    /// It uses the node's [consistency level](crate::Consistency). By default, the result on a
+    /// member includes every acknowledged write, which needs a majority of the cluster.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -32,14 +34,14 @@ impl Node {
     /// # Errors
     /// - `Sql` if the statement or its parameters are invalid.
     /// - `Forbidden` if the statement writes.
-    /// - `Busy` (`BUSY_RESULT_TOO_LARGE`) if the result exceeds 64 MiB: use [`Node::query_stream`].
+    /// - `Busy` (`BUSY_RESULT_TOO_LARGE`) if the result exceeds 64 MiB: use [`Database::query_stream`].
     /// - `Unavailable` if the consistency level needs a leader or a quorum, and there is none.
     /// - `Timeout` if the deadline passed.
     pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
         self.query_with(Statement::new(sql, params), ReadOptions::default()).await
     }
 
-    /// Like [`Node::query`], with options. Dropping the future cancels the read.
+    /// Like [`Database::query`], with options. Dropping the future cancels the read.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -51,14 +53,64 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// As [`Node::query`], and `Unavailable` (`STALE`) if the local data is older than
+    /// As [`Database::query`], and `Unavailable` (`STALE`) if the local data is older than
     /// [`ReadOptions::max_staleness`].
     pub fn query_with(
         &self,
         statement: Statement,
         options: ReadOptions,
     ) -> impl Future<Output = Result<Rows>> + Send {
-        self.backend.query_with(statement, options)
+        let trace = self.backend.trace(&statement.sql);
+        self.backend.query_with(statement, options).map(|rows| trace.finish(rows))
+    }
+
+    /// Runs a query, and returns its first row as [`Row::deserialize`](crate::Row::deserialize)
+    /// converts it, or `None` if there is no row. The query runs to its end, so give it a LIMIT if
+    /// many rows can match.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// #[derive(serde::Deserialize)]
+    /// struct Person {
+    ///     name: String,
+    /// }
+    ///
+    /// let ann: Option<Person> = node.query_one("SELECT 'ann' AS name", ()).await?;
+    /// assert_eq!(ann.expect("there is a row").name, "ann");
+    /// # node.close().await }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Database::query`] and [`Row::deserialize`](crate::Row::deserialize).
+    pub async fn query_one<T: DeserializeOwned>(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<Option<T>> {
+        self.query(sql, params).await?.first_row()
+    }
+
+    /// Like [`Database::query_one`], but returns the first column of that row. It is `None` also if
+    /// that is NULL.
+    ///
+    /// ```
+    /// # use quorumlite::*;
+    /// # #[tokio::main] async fn main() -> Result<()> {
+    /// # let node = Node::open(Config::new(":memory:")).await?;
+    /// assert_eq!(node.query_value("SELECT 6 * ?", params![7]).await?, Some(42));
+    /// # node.close().await }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Database::query_one`].
+    pub async fn query_value<T: DeserializeOwned>(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<Option<T>> {
+        self.query(sql, params).await?.first_value()
     }
 
     /// Streams a result of any size in batches, all from one snapshot.
@@ -81,14 +133,15 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// As [`Node::query`], and `Busy` (`BUSY_LIMIT`) if this process keeps 256 streams and
+    /// As [`Database::query`], and `Busy` (`BUSY_LIMIT`) if this process keeps 256 streams and
     /// transactions open until the deadline.
     pub fn query_stream(
         &self,
         statement: Statement,
         options: ReadOptions,
     ) -> impl Future<Output = Result<RowStream>> + Send {
-        query_stream(&self.backend, statement, options, false)
+        let trace = self.backend.trace(&statement.sql);
+        query_stream(&self.backend, statement, options, false).map(|stream| trace.finish(stream))
     }
 
     /// Starts a live query, which yields its result at once and again whenever a write on any node
@@ -111,7 +164,7 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// As [`Node::query`].
+    /// As [`Database::query`].
     pub async fn watch(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Watch> {
         Watch::open(&self.backend, &self.dispatcher, Statement::new(sql, params)).await
     }
@@ -121,7 +174,7 @@ impl Node {
     /// is such a table. Cancel safe.
     ///
     /// # Errors
-    /// As [`Node::query`]. The call can be repeated with the same index.
+    /// As [`Database::query`]. The call can be repeated with the same index.
     pub async fn written_tables(&self, after: Option<u64>, wait: bool) -> Result<WrittenTables> {
         written_tables(&self.backend, after, wait).await
     }
@@ -129,10 +182,10 @@ impl Node {
     /// Runs a read on the calling thread, without a runtime, if it needs no waiting: at `none`, at
     /// `session` on a node that has caught up, at `acknowledged` under a read lease, and in the
     /// owner's process at any level on a single node. A connection must be idle. A commit during
-    /// the read can also cause `None`. Then call [`Node::query_with`].
+    /// the read can also cause `None`. Then call [`Database::query_with`].
     ///
     /// # Errors
-    /// As [`Node::query`].
+    /// As [`Database::query`].
     pub fn try_query_blocking(
         &self,
         statement: &Statement,
@@ -141,11 +194,11 @@ impl Node {
         self.backend.try_query(statement, options, true)
     }
 
-    /// Like [`Node::try_query_blocking`], for an event loop's thread: runs only SQL that finished
+    /// Like [`Database::try_query_blocking`], for an event loop's thread: runs only SQL that finished
     /// quickly last time, and gives up after 0.5 ms. Also returns `None` if the statement fails.
     ///
     /// # Errors
-    /// Those of [`Node::query`] that are not about the statement.
+    /// Those of [`Database::query`] that are not about the statement.
     pub fn try_query_inline(
         &self,
         statement: &Statement,

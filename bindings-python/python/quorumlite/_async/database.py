@@ -1,0 +1,556 @@
+"""``AsyncDatabase``: the SQL calls of the asynchronous API."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
+
+from .. import _generated as core
+from .. import _quorumlite
+from .._enclosing import check_write
+from .._errors import ConflictError
+from .._generated import BackupProgress, BackupSummary, ScriptSummary
+from .._migrations import MigrationReport, Migrations, native_migrations
+from .._quorumlite import NativeAttempts, Result, Row, Rows
+from .._request import WatchRequest
+from .._results import first_row, first_value
+from .._tasks import IS_ASYNC, MaybeAwaitable, run
+from .._tracing import Tracer, listed
+from .._types import Params, Path, Statement
+from .backup import load_backup, write_backup
+from .feed import AsyncFeedMethods
+from .migrations import run_migrator
+from .outbox import AsyncOutbox
+from .queue import AsyncQueuedWrite
+from .session import AsyncSession
+from .streams import AsyncRowStream, AsyncWatch
+from .transaction import AsyncTransaction
+from .verbs import AsyncDatabaseVerbs
+
+if TYPE_CHECKING:
+    from _typeshed import SupportsRead, SupportsWrite
+    from typing_extensions import Unpack
+
+    from .node import AsyncNode
+
+_T = TypeVar("_T")
+
+
+@core.document_options
+class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
+    """One of a node's SQLite databases. An ``AsyncNode`` is also its own database ``main``.
+
+    It is cheap to get one for each request, it needs no ``close``, and any number of threads and
+    tasks may share it. Calls release the GIL while they wait.
+
+    A write that is cancelled, is interrupted by Ctrl-C or times out **may still be applied**. A
+    read stops. Timeouts default to the one given to ``open``, unless stated otherwise. Any call
+    that needs the cluster may raise ``UnavailableError`` or ``TimeoutError``.
+
+    After the node is closed, calls raise ``ClosedError``. In a child of ``os.fork()`` they raise
+    ``InterfaceError``: open the directory again in the child.
+
+    The examples assume a table ``person(id, name)`` with the row ``(1, 'ann')``, and a table
+    ``account(id, balance)`` with the row ``(1, 100)``.
+    """
+
+    __slots__ = ("__weakref__", "_tracer")
+    _CREATED_BY = "await node.database(name)"
+
+    _tracer: Tracer
+
+    @property
+    def name(self) -> str:
+        """The name of the database, such as ``main`` or ``users/ann``."""
+        return self._tracer.database
+
+    @property
+    def node(self) -> AsyncNode:
+        """The node that has this database."""
+        return cast("AsyncNode", self._owner or self)
+
+    def _check_write(self) -> None:
+        check_write(self._native)
+
+    async def execute(
+        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
+    ) -> Result:
+        """Run one write on the cluster and wait until it is committed.
+
+        Any node accepts writes. A write is retried across leader changes and applied at most once.
+
+        Args:
+            sql: Exactly one SQL statement.
+            params: A sequence for ``?``, or a mapping for ``:name``.
+
+        Returns:
+            ``rows_affected``, ``last_insert_rowid``, the log ``index`` and, for a RETURNING clause,
+            ``rows``.
+
+        Raises:
+            ProgrammingError: The SQL or its parameters are invalid.
+            IntegrityError: The data violates a constraint.
+            ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
+            BusyError: A transaction held the write lock too long, or the statement exceeds 16 MiB.
+            UnavailableError: There is no leader or no quorum.
+            TimeoutError: The deadline passed. ``maybe_applied`` says whether the write may still
+                be applied. Retrying with the same ``key`` is safe.
+            ConfigError: The key belongs to another write (``CONFIG_KEY_REUSED``), or the caller's
+                own transaction holds the write lock (``CONFIG_DEADLOCK``).
+
+        Examples:
+            >>> result = await node.execute("INSERT INTO person(name) VALUES (?)", ["bob"])
+            >>> result.rows_affected, result.last_insert_rowid
+            (1, 2)
+        """
+        with self._tracer.trace(sql):
+            self._check_write()
+            return await run(self._native.execute, sql, params, options)
+
+    async def execute_batch(
+        self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
+    ) -> list[Result]:
+        """Run several statements as one atomic write, and return one result for each.
+
+        Each statement is ``"sql"`` or ``("sql", params)``.
+
+        Raises:
+            Error: As for ``execute``. The message names the statement that failed.
+
+        Examples:
+            >>> insert = "INSERT INTO person(name) VALUES (?)"
+            >>> results = await node.execute_batch([(insert, ["bob"]), (insert, ["eve"])])
+            >>> [result.last_insert_rowid for result in results]
+            [2, 3]
+        """
+        statements = listed(statements)
+        with self._tracer.trace_batch(statements):
+            self._check_write()
+            return await run(self._native.execute_batch, statements, options)
+
+    async def execute_many(
+        self, sql: str, rows: Iterable[Params], **options: Unpack[core.WriteOptions]
+    ) -> Result:
+        """Run ``sql`` once with each of ``rows`` as its parameters, as one atomic write.
+
+        Returns:
+            The total ``rows_affected``, the last ``last_insert_rowid``, and no ``rows``.
+
+        Raises:
+            Error: As for ``execute_batch``.
+
+        Examples:
+            >>> insert = "INSERT INTO person(name) VALUES (?)"
+            >>> result = await node.execute_many(insert, [["bob"], ["eve"]])
+            >>> result.rows_affected
+            2
+        """
+        with self._tracer.trace(sql):
+            self._check_write()
+            return await run(self._native.execute_many, sql, rows, options)
+
+    async def enqueue(
+        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
+    ) -> AsyncQueuedWrite:
+        """Queue a write and return without waiting for its commit.
+
+        Queued writes are sent in groups but succeed or fail independently. Each is retried until it
+        is applied, exactly once and in call order. Use ``wait()`` on the returned object for the
+        result; otherwise a failure is only logged.
+
+        The queue is in memory, so unsent writes are lost if the process dies. ``close`` drains it
+        for up to 5 seconds. When it is full, this call waits up to ``timeout`` seconds for space.
+
+        Raises:
+            BusyError: The queue stayed full (16,384 writes or 16 MiB) until the timeout. The write
+                was not queued.
+
+        Examples:
+            >>> for name in ["bob", "eve"]:
+            ...     write = await node.enqueue("INSERT INTO person(name) VALUES (?)", [name])
+            >>> await node.flush()
+            >>> write.done
+            True
+        """
+        return AsyncQueuedWrite._wrap(await run(self._native.enqueue, sql, params, options))
+
+    @property
+    def outbox(self) -> AsyncOutbox:
+        """The durable outbox of the node's directory, for writes that must work offline."""
+        return AsyncOutbox._wrap(self._native, self)
+
+    @overload
+    async def query(
+        self,
+        sql: str,
+        params: Params = None,
+        *,
+        row_type: None = None,
+        **options: Unpack[core.QueryOptions],
+    ) -> Rows: ...
+
+    @overload
+    async def query(
+        self,
+        sql: str,
+        params: Params = None,
+        *,
+        row_type: type[_T],
+        **options: Unpack[core.QueryOptions],
+    ) -> list[_T]: ...
+
+    async def query(
+        self,
+        sql: str,
+        params: Params = None,
+        *,
+        row_type: type[_T] | None = None,
+        **options: Unpack[core.QueryOptions],
+    ) -> Rows | list[_T]:
+        """Run a query and return all its rows.
+
+        Args:
+            sql: Exactly one SQL statement that does not write.
+            params: A sequence for ``?``, or a mapping for ``:name``.
+            row_type: A class such as a dataclass, to get a list of these: see ``Row.as_type``.
+
+        Returns:
+            A sequence of rows. Index a row by position or by column name, or unpack it.
+
+        Raises:
+            ProgrammingError: The SQL or its parameters are invalid.
+            ForbiddenError: The statement writes.
+            BusyError: The result exceeds 64 MiB. Use ``query_stream`` instead.
+            UnavailableError: The consistency level or the staleness limit cannot be met.
+            TimeoutError: The deadline passed.
+
+        Examples:
+            >>> sql = "SELECT id, name FROM person WHERE name = :name"
+            >>> rows = await node.query(sql, {"name": "ann"})
+            >>> rows[0][0], rows[0]["name"]
+            (1, 'ann')
+            >>> [dict(row) for row in rows]
+            [{'id': 1, 'name': 'ann'}]
+        """
+        # A point read is so quick that even an empty `with` block would slow it down.
+        if self._tracer.hook.function is None:
+            rows = await self._query(sql, params, options)
+        else:
+            with self._tracer.trace(sql):
+                rows = await self._query(sql, params, options)
+        return rows if row_type is None else rows.as_type(row_type)
+
+    def _query(self, sql: str, params: Params, options: core.QueryOptions) -> Awaitable[Rows]:
+        if IS_ASYNC:
+            return run(self._native.query, sql, params, options, quick=True)
+        return self._native.query_wait(sql, params, options)
+
+    @overload
+    async def query_one(
+        self,
+        sql: str,
+        params: Params = None,
+        *,
+        row_type: None = None,
+        **options: Unpack[core.QueryOptions],
+    ) -> Row | None: ...
+
+    @overload
+    async def query_one(
+        self,
+        sql: str,
+        params: Params = None,
+        *,
+        row_type: type[_T],
+        **options: Unpack[core.QueryOptions],
+    ) -> _T | None: ...
+
+    async def query_one(
+        self,
+        sql: str,
+        params: Params = None,
+        *,
+        row_type: type[_T] | None = None,
+        **options: Unpack[core.QueryOptions],
+    ) -> Row | _T | None:
+        """Run a query and return its first row, or ``None`` if there is none.
+
+        The arguments are as for ``query``. The query runs to its end, so give it a LIMIT if many
+        rows can match.
+
+        Raises:
+            Error: As for ``query``.
+
+        Examples:
+            >>> await node.query_one("SELECT * FROM person WHERE id = ?", [1])
+            Row(id=1, name='ann')
+        """
+        return first_row(await self.query(sql, params, **options), row_type)
+
+    async def query_value(
+        self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]
+    ) -> Any:
+        """Run a query and return the first column of its first row, or ``None`` without a row.
+
+        Raises:
+            Error: As for ``query``.
+
+        Examples:
+            >>> await node.query_value("SELECT count(*) FROM person")
+            1
+        """
+        return first_value(await self.query(sql, params, **options))
+
+    async def query_stream(
+        self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]
+    ) -> AsyncRowStream:
+        """Stream a result of any size from one snapshot, in bounded memory.
+
+        Avoid long pauses: SQLite's write-ahead log grows while a stream is open.
+
+        Raises:
+            BusyError: Too many streams are open, or this one was idle for too long.
+            Error: As for ``query``.
+
+        Examples:
+            >>> async with await node.query_stream("SELECT name FROM person") as rows:
+            ...     async for row in rows:
+            ...         print(row["name"])
+            ann
+        """
+        with self._tracer.trace(sql):
+            native = await run(self._native.query_stream, sql, params, options)
+        return AsyncRowStream._wrap(native, self)
+
+    def watch(self, sql: str, params: Params = None) -> WatchRequest[AsyncWatch]:
+        """Start a live query.
+
+        It yields the current result, and then a new one whenever a write on any node changes it. A
+        slow consumer gets only the newest result. The arguments are as for ``query``. See
+        docs/live-queries.md.
+
+        Raises:
+            ProgrammingError: The query is invalid, or becomes invalid after a schema change.
+            ForbiddenError: The statement writes.
+            ClosedError: The node closes during the iteration.
+
+        Examples:
+            >>> async for rows in node.watch("SELECT name FROM person"):
+            ...     print([row["name"] for row in rows])
+            ...     break  # Otherwise the loop waits for the next change.
+            ['ann']
+        """
+
+        async def start() -> AsyncWatch:
+            native = await run(_quorumlite.open_watch, self._native, sql, params)
+            return AsyncWatch._wrap(native, self)
+
+        return WatchRequest(start())
+
+    def transaction(self, **options: Unpack[core.TransactionOptions]) -> AsyncTransaction:
+        """Begin an interactive transaction. It holds no resources before its first statement.
+
+        The ``async with`` block commits at its end, or rolls back on an exception. By default
+        its first statement waits for the write lock, so concurrent transactions do not conflict.
+        Pass ``read_only=True`` if it only reads.
+
+        Raises:
+            ConflictError: A failover, or another write in the optimistic mode, has undone it.
+                ``run_in_transaction`` would retry.
+            ConfigError: The caller's own transaction holds the write lock (``CONFIG_DEADLOCK``).
+            TimeoutError: The deadline passed. ``maybe_applied`` says whether the commit may
+                still be applied.
+
+        Examples:
+            >>> async with node.transaction() as tx:
+            ...     [(balance,)] = await tx.query("SELECT balance FROM account WHERE id = 1")
+            ...     update = "UPDATE account SET balance = ? WHERE id = 1"
+            ...     result = await tx.execute(update, [balance - 30])
+            >>> result.rows_affected
+            1
+        """
+        attempts = self._attempts(0, options)
+        return AsyncTransaction._of(attempts.begin(), self._tracer)
+
+    def _attempts(self, retries: int, options: core.TransactionOptions) -> NativeAttempts:
+        if not options.get("read_only"):
+            self._check_write()
+        return self._native.attempts(dict(retries=retries, **options))
+
+    async def run_in_transaction(
+        self,
+        work: Callable[[AsyncTransaction], Awaitable[_T]],
+        *,
+        retries: int = 10,
+        **options: Unpack[core.TransactionOptions],
+    ) -> _T:
+        """Run ``await work(tx)`` in a transaction, commit, and return its result.
+
+        **``work`` may run more than once**, so its other side effects must be safe to repeat. A
+        conflict is retried up to ``retries`` times. Any other exception rolls back.
+
+        Raises:
+            ConflictError: The last attempt also conflicted. Nothing was applied.
+            TimeoutError: The deadline passed. ``maybe_applied`` says whether the commit may
+                still be applied.
+            AlreadyCommittedError: A transaction with this ``key`` has already committed.
+
+        Examples:
+            >>> async def withdraw(tx):
+            ...     [(balance,)] = await tx.query("SELECT balance FROM account WHERE id = 1")
+            ...     await tx.execute("UPDATE account SET balance = ? WHERE id = 1", [balance - 30])
+            ...     return balance - 30
+            >>> await node.run_in_transaction(withdraw)
+            70
+        """
+        attempts = self._attempts(retries, options)
+        while True:
+            native = attempts.begin()
+            try:
+                async with AsyncTransaction._of(native, self._tracer) as transaction:
+                    return await work(transaction)
+            except ConflictError:
+                if not await run(attempts.prepare_retry, native):
+                    raise
+
+    def session(self, **options: Unpack[core.SessionOptions]) -> AsyncSession:
+        """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
+
+        Examples:
+            >>> async with node.session() as session:
+            ...     _ = await session.execute("BEGIN")
+            ...     _ = await session.execute("INSERT INTO person(name) VALUES (?)", ["bob"])
+            ...     _ = await session.execute("COMMIT")
+            ...     print(session.last_insert_rowid)
+            2
+        """
+        session = AsyncSession._wrap(self._native.session(options), self)
+        session._tracer = self._tracer
+        return session
+
+    async def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:
+        """Run a SQL script, such as the output of ``.dump``.
+
+        A script without BEGIN and COMMIT is one transaction. ``timeout`` is in seconds per write,
+        60 by default.
+
+        Raises:
+            ProgrammingError: The script is invalid or ends inside a transaction.
+            Error: As for ``execute``. The message names the line.
+
+        Examples:
+            >>> script = "CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');"
+            >>> summary = await node.execute_script(script)
+            >>> summary.statements, summary.rows_affected
+            (2, 1)
+        """
+        with self._tracer.trace(script):
+            self._check_write()
+            fields = await run(self._native.execute_script, script, {"timeout": timeout})
+        return core.make_script_summary(fields)
+
+    async def execute_script_file(
+        self, path: Path, *, timeout: float | None = None
+    ) -> ScriptSummary:
+        """Run a script from a file of any size, as ``execute_script`` does.
+
+        ``timeout`` is in seconds per write, 60 by default.
+
+        Raises:
+            OSError: The file cannot be opened.
+            Error: As for ``execute_script``.
+        """
+        self._check_write()
+        fields = await run(self._native.execute_script_file, path, {"timeout": timeout})
+        return core.make_script_summary(fields)
+
+    async def backup(
+        self,
+        path: Path | SupportsWrite[bytes],
+        *,
+        progress: Callable[[BackupProgress], object] | None = None,
+        **options: Unpack[core.BackupOptions],
+    ) -> BackupSummary:
+        """Write an online backup of this database.
+
+        The backup is one snapshot that includes everything this handle has written or read. The
+        file appears only once it is complete and verified.
+
+        Args:
+            path: A file in an existing directory other than a node's, or a binary file object. For
+                a file object, the backup is first staged and verified in the data directory; the
+                object is neither flushed nor closed. The ``aio`` API also accepts an awaitable
+                ``write``, and calls ``drain`` if there is one.
+            progress: Called periodically on this thread. An exception aborts the backup.
+
+        Raises:
+            ConfigError: The file exists without ``overwrite``, or cannot be created.
+            UnavailableError: The disk is full or has failed (``BACKUP_FAILED``).
+            CorruptionError: The local database is damaged.
+
+        Examples:
+            >>> summary = await node.backup("backup.db", overwrite=True)
+            >>> summary.bytes > 0
+            True
+        """
+        return await write_backup(self._native, path, options, progress)
+
+    async def load(self, path: Path | SupportsRead[MaybeAwaitable[bytes]]) -> BackupSummary:
+        """Replace the database on all nodes with the contents of a SQLite file.
+
+        It is one transaction. Until it commits, readers see the old contents and writers wait.
+
+        Args:
+            path: A backup or any SQLite database, optionally gzipped; it is not modified. A binary
+                file object is read to its end first.
+
+        Raises:
+            ConfigError: The file is unreadable or damaged (``CONFIG_LOAD``).
+            Error: As for ``execute``.
+
+        Examples:
+            >>> saved = await node.backup("backup.db")
+            >>> deleted = await node.execute("DELETE FROM person")
+            >>> loaded = await node.load("backup.db")
+            >>> len(await node.query("SELECT * FROM person"))
+            1
+        """
+        self._check_write()
+        return await load_backup(self._native, path)
+
+    async def migrate(
+        self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None
+    ) -> MigrationReport:
+        """Apply pending migrations. See docs/migrations.md.
+
+        Each migration is atomic and is applied once per cluster, even with concurrent callers. On
+        return, this node reads the new schema.
+
+        Args:
+            migrations: A folder of files such as ``0001_people.sql``, or a list of ``Migration``
+                objects or ``(version, name, SQL or asynchronous function)`` tuples.
+            dry_run: Run the pending migrations in one local transaction, then roll back.
+            timeout: Seconds for each migration, and for waiting on another caller. By default a
+                migration runs as long as it makes progress, and the wait ends after 600 seconds.
+
+        Raises:
+            ConfigError: The migrations are unreadable, an applied one was changed or removed, or a
+                new one precedes an applied one.
+            TimeoutError: Another caller is still migrating (``TIMEOUT``).
+            Error: A migration fails. Earlier ones stay applied, and retrying is safe.
+
+        Examples:
+            >>> report = await node.migrate([
+            ...     (1, "notes", "CREATE TABLE note(id INTEGER PRIMARY KEY)"),
+            ...     (2, "body", "ALTER TABLE note ADD COLUMN body TEXT"),
+            ... ])
+            >>> report.applied
+            (1, 2)
+        """
+        self._check_write()
+        folder, each, functions = native_migrations(migrations)
+        migrator = _quorumlite.migrator(self._native, folder, each, dry_run, timeout)
+        return await run_migrator(migrator, functions, self._tracer)
+
+    def __repr__(self) -> str:
+        return f"<quorumlite.aio.AsyncDatabase {self.name!r}>"

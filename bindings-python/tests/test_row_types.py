@@ -1,0 +1,103 @@
+"""Rows as the application's own classes, and the stored form of times, IDs and vectors."""
+
+from __future__ import annotations
+
+import array
+import enum
+from dataclasses import dataclass
+from datetime import date, datetime, timedelta, timezone
+from typing import NamedTuple, TypedDict
+from uuid import UUID, uuid4
+
+import numpy
+import pydantic
+import pytest
+import quorumlite
+
+
+class Size(enum.Enum):
+    SMALL = "small"
+
+
+@dataclass
+class Photo:
+    id: UUID
+    taken: datetime
+    day: date
+    embedding: list[float]
+    size: Size
+    is_public: bool
+    caption: str | None = "none"
+
+
+class PhotoModel(pydantic.BaseModel):
+    id: UUID
+    taken: datetime
+    day: date
+    embedding: list[float]
+    size: Size
+    is_public: bool
+    caption: str | None = "none"
+
+
+class Pair(NamedTuple):
+    id: int
+    v: str
+
+
+class PairDict(TypedDict):
+    id: int
+    v: str
+
+
+@pytest.mark.parametrize("row_type", [Photo, PhotoModel])
+def test_values_come_back_as_they_were_bound(node: quorumlite.Node, row_type: type) -> None:
+    taken = datetime(2027, 1, 4, 13, 30, 0, 123456, timezone(timedelta(hours=1)))
+    values = {"id": uuid4(), "taken": taken, "day": taken.date(), "embedding": [0.5, -1.0]}
+    sql = (
+        "SELECT :id AS id, :taken AS taken, :day AS day, :embedding AS embedding,"
+        " 'small' AS size, 1 AS IS_PUBLIC, 7 AS added_later"
+    )
+    expected = row_type(**values, size=Size.SMALL, is_public=True)
+    assert node.query(sql, values, row_type=row_type) == [expected]
+    assert node.query_one(sql, values, row_type=row_type) == expected
+    assert node.query_one(sql, values)["taken"] == "2027-01-04 12:30:00.123456"
+
+
+def test_every_kind_of_result_converts(node: quorumlite.Node) -> None:
+    returned = node.execute("INSERT INTO t VALUES (1, 'a') RETURNING *").rows
+    assert returned.as_type(Pair) == [Pair(1, "a")]
+    assert returned[0].as_type(PairDict) == {"id": 1, "v": "a"}
+    with node.transaction() as tx:
+        assert (
+            tx.execute_many("INSERT INTO t(v) VALUES (?)", iter([["b"], ["c"]])).rows_affected == 2
+        )
+        assert tx.query_one("SELECT * FROM t WHERE id = 3", row_type=Pair) == Pair(3, "c")
+        assert tx.query_one("SELECT * FROM t WHERE id = 4", row_type=Pair) is None
+        assert tx.query_value("SELECT count(*) FROM t") == 3
+
+
+@pytest.mark.parametrize(
+    ("sql", "reason"),
+    [
+        ("SELECT 1 AS id", "there is no column v"),
+        ("SELECT 1 AS id, NULL AS v", "column v: it is NULL"),
+        ("SELECT 'x' AS id, 'a' AS v", "column id: it is str, not int"),
+    ],
+)
+def test_a_mismatch_names_the_column(node: quorumlite.Node, sql: str, reason: str) -> None:
+    with pytest.raises(quorumlite.DataError, match=reason) as raised:
+        node.query(sql, row_type=Pair)
+    assert raised.value.code == "SQLITE_MISMATCH"
+
+
+def test_arrays_are_vectors(node: quorumlite.Node) -> None:
+    for vector in ((0.5, -1), array.array("f", [0.5, -1]), numpy.array([0.5, -1])):
+        assert node.query_value("SELECT vec_to_json(?)", [vector]) == "[0.500000,-1.000000]"
+
+
+def test_ambiguous_values_are_refused(node: quorumlite.Node) -> None:
+    with pytest.raises(ValueError, match=r"parameter 1: .* needs a time zone"):
+        node.query("SELECT ?", [datetime(2027, 1, 4)])
+    with pytest.raises(TypeError, match="json_each"):
+        node.query("SELECT 1 IN (?)", [[1, 2]])

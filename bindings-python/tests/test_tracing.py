@@ -1,0 +1,37 @@
+"""The statement hook. docs/tracing.md shows it with OpenTelemetry's SDK, and is run as a test."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from pathlib import Path
+
+import pytest
+import quorumlite
+
+
+def test_a_failing_hook_does_not_fail_the_write(
+    node: quorumlite.Node, caplog: pytest.LogCaptureFixture
+) -> None:
+    node.on_statement(lambda event: 1 / 0)
+    node.execute_batch(iter(["INSERT INTO t VALUES (1, 'a')"]))
+    assert "ZeroDivisionError" in caplog.text
+    assert node.query_value("SELECT v FROM t") == "a"
+
+
+def test_the_hook_runs_in_the_context_of_each_task(tmp_path: Path) -> None:
+    request: contextvars.ContextVar[int] = contextvars.ContextVar("request")
+    seen = {}
+
+    async def main() -> None:
+        async with quorumlite.aio.open(tmp_path) as node:
+            node.on_statement(lambda event: seen.update({event.sql: request.get()}))
+
+            async def handle(number: int) -> None:
+                request.set(number)
+                await node.execute(f"SELECT {number}")
+
+            await asyncio.gather(*map(handle, range(3)))
+
+    asyncio.run(main())
+    assert seen == {"SELECT 0": 0, "SELECT 1": 1, "SELECT 2": 2}
