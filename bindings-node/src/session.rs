@@ -1,11 +1,10 @@
 //! [`NativeSession`]: the core's sessions for JavaScript.
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use napi::bindgen_prelude::Object;
 use napi_derive::napi;
-use quorumlite::{Result, Session, StatementInfo};
-use tokio::sync::OnceCell;
+use quorumlite::{Session, StatementInfo};
 
 use crate::convert::{Sql, statements};
 use crate::operation::{Call, Cancel};
@@ -20,28 +19,15 @@ use crate::value::Integer;
 pub struct NativeSession {
     session: Session,
     bigint: bool,
-    /// Milliseconds for `PRAGMA busy_timeout`, and whether that has run.
-    busy_timeout: Option<(i32, Arc<OnceCell<()>>)>,
 }
 
 impl NativeSession {
+    /// `busy_timeout` is in seconds.
     pub(crate) fn new(session: Session, busy_timeout: Option<f64>, bigint: bool) -> Self {
-        let busy_timeout =
-            busy_timeout.map(|seconds| ((seconds * 1e3).round() as i32, Arc::default()));
-        NativeSession { session, bigint, busy_timeout }
-    }
-
-    /// The PRAGMA opens the connection, so it is left to the first statement that needs one.
-    fn configured(&self) -> impl Future<Output = Result<Session>> + use<> {
-        let session = self.session.clone();
-        let busy_timeout = self.busy_timeout.clone();
-        async move {
-            if let Some((ms, done)) = busy_timeout {
-                let sql = format!("PRAGMA busy_timeout = {ms}");
-                done.get_or_try_init(|| async { session.execute(sql, ()).await.map(drop) }).await?;
-            }
-            Ok(session)
+        if let Some(seconds) = busy_timeout {
+            session.set_busy_timeout(Duration::from_millis((seconds * 1e3).round() as u64));
         }
+        NativeSession { session, bigint }
     }
 }
 
@@ -70,9 +56,8 @@ impl NativeSession {
         if inline && let Some(ended) = Call::try_now(read) {
             return ended;
         }
-        let session = self.configured();
+        let session = self.session.clone();
         Call::abandoned(cancel, async move {
-            let session = session.await?;
             let params = sql.0.params;
             let sql = sql.0.sql;
             if streams {
@@ -100,10 +85,10 @@ impl NativeSession {
         batch: Vec<Sql>,
         cancel: Cancel<'_>,
     ) -> Call<Vec<NativeTransactionResult>> {
-        let session = self.configured();
+        let session = self.session.clone();
         let bigint = self.bigint;
         Call::abandoned(cancel, async move {
-            let results = session.await?.execute_batch(statements(batch)).await?;
+            let results = session.execute_batch(statements(batch)).await?;
             Ok(NativeTransactionResult::all(results, bigint))
         })
     }

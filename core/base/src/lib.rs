@@ -25,6 +25,7 @@ pub mod enum_names;
 pub mod address;
 pub mod backoff;
 pub mod boxed;
+pub mod budget;
 pub mod cancel;
 pub mod changes;
 mod clock;

@@ -147,6 +147,7 @@ pub mod request {
         Refresh(bool),
         #[prost(message, tag = "4")]
         Lock(super::Lock),
+        /// Releases the write lock, and has no reply. After `open`, it says that the files have been opened.
         #[prost(message, tag = "5")]
         Unlock(super::Empty),
         /// Commits and releases the write lock, or sends a chunk and keeps it.

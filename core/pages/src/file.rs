@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use memmap2::{MmapOptions, MmapRaw};
+use quorumlite_base::budget::{self, Counted};
 use quorumlite_base::host::folder::{FileId, replaced};
 use quorumlite_base::host::fork::{CloseOnFork, ForkGuard};
 use quorumlite_base::host::system::FileExt;
@@ -29,6 +30,7 @@ pub(crate) struct File {
     path: PathBuf,
     /// Other code in the process may close the descriptor by mistake, and reuse its number.
     opened: Option<FileId>,
+    _counted: Counted,
 }
 
 /// Attaches `path` to an I/O error.
@@ -54,10 +56,13 @@ pub(crate) fn link_count(_: &fs::Metadata) -> u64 {
 
 impl File {
     pub(crate) fn open(path: &Path, options: &fs::OpenOptions) -> Result<File> {
-        // A forked child that kept the descriptor would also keep its locks.
-        let _no_fork = ForkGuard::new();
-        let inner = options.open(path).and_then(CloseOnFork::new).map_err(at(path))?;
-        Ok(File { opened: FileId::of(&inner).ok(), inner, path: path.to_owned() })
+        let open = || {
+            // A forked child that kept the descriptor would also keep its locks.
+            let _no_fork = ForkGuard::new();
+            options.open(path).and_then(CloseOnFork::new)
+        };
+        let (inner, _counted) = budget::open(open).map_err(at(path))?;
+        Ok(File { opened: FileId::of(&inner).ok(), inner, path: path.to_owned(), _counted })
     }
 
     /// Opens a file to read and write. If it is missing, it is created with the permissions and the

@@ -19,6 +19,10 @@ use crate::page::{MAGIC, Shape, page_checksum};
 use crate::wal::{self, Recovered};
 use crate::wal_index::WalIndex;
 
+/// The descriptors of a writer, or of the readers of one database together: one for each file, and
+/// one for mapping the WAL's index.
+pub const DATABASE_DESCRIPTORS: usize = 5;
+
 /// Where a database is.
 #[derive(Debug, Clone)]
 pub struct Paths {

@@ -69,7 +69,7 @@ pub use comparison::{PAGES_PER_REQUEST, RESPONSE_BYTES};
 pub use delta::{Delta, DeltaEncoder};
 pub use error::{Error, Result};
 pub use exclusive_lock::ExclusiveLock;
-pub use files::Paths;
+pub use files::{DATABASE_DESCRIPTORS, Paths};
 pub use journal_mode::{may_have_hot_journal, switch_to_wal};
 pub use page::{
     EmptyDatabase, MAGIC, Pages, Position, Shape, page_checksum, set_shows_wal, shows_wal,

@@ -239,6 +239,12 @@ impl Places {
         self.file_of(name).is_some()
     }
 
+    /// Whether the file of `name` is in the data directory under a name that only the node knows.
+    /// No application expects anything of such a file.
+    pub fn is_private(&self, name: &str) -> bool {
+        name != MAIN && !self.has_place(name)
+    }
+
     /// The path of the database `name` relative to the root, if it belongs to a place.
     fn file_of<'a>(&'a self, name: &'a str) -> Option<&'a str> {
         let file = match name {

@@ -81,6 +81,11 @@ pub fn sqlite_error(message: impl Into<String>) -> Error {
     from_code(ffi::SQLITE_ERROR, message.into())
 }
 
+/// The error of a transaction that has waited for the write lock in vain.
+pub fn database_locked() -> Error {
+    from_code(ffi::SQLITE_BUSY, "database is locked".into())
+}
+
 /// The error of a commit that violates a deferred foreign key.
 pub fn deferred_violation() -> Error {
     from_code(ffi::SQLITE_CONSTRAINT_FOREIGNKEY, "FOREIGN KEY constraint failed".into())

@@ -13,6 +13,7 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use rusqlite::ffi::{self, sqlite3};
 
 use crate::access::Access;
+use crate::admission::Deadline;
 use crate::authorizer::Action;
 use crate::guards::allow_list::Unlisted;
 use crate::guards::vector_tables;
@@ -45,6 +46,7 @@ struct CallLimits {
     deadline: Instant,
     /// The deadline of waiting for the write lock.
     lock_deadline: Instant,
+    turn_deadline: Option<Deadline>,
     cancel: Cancel,
     next_poll: Option<Instant>,
 }
@@ -78,6 +80,7 @@ impl Hooks {
         &self,
         deadline: Instant,
         lock_deadline: Instant,
+        turn_deadline: Option<Deadline>,
         cancel: &Cancel,
         work: impl FnOnce() -> T,
     ) -> T {
@@ -85,6 +88,7 @@ impl Hooks {
         self.call.replace(Some(CallLimits {
             deadline,
             lock_deadline,
+            turn_deadline,
             cancel: cancel.clone(),
             next_poll,
         }));
@@ -191,7 +195,10 @@ unsafe extern "C" fn busy(data: *mut c_void, attempts: c_int) -> c_int {
     // SAFETY: see the top of the file.
     let hooks = unsafe { hooks(data) };
     let left = hooks.call.borrow_mut().as_mut().map(|call| {
-        if let Some(timeout) = hooks.busy_timeout.get().filter(|_| attempts == 0) {
+        if let Some(turn_deadline) = &call.turn_deadline {
+            call.lock_deadline = turn_deadline.at();
+            call.deadline = call.deadline.max(call.lock_deadline);
+        } else if let Some(timeout) = hooks.busy_timeout.get().filter(|_| attempts == 0) {
             call.lock_deadline = env::now() + timeout;
         }
         call.lock_deadline.min(call.deadline).saturating_duration_since(env::now())

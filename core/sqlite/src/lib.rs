@@ -13,9 +13,11 @@
 #![allow(missing_docs, reason = "only what `quorumlite` re-exports is public API")]
 
 mod access;
+mod admission;
 mod authorizer;
 mod batch;
 mod bind;
+mod cache;
 mod connection;
 mod copy;
 mod dump;
@@ -41,16 +43,17 @@ mod unknown_name;
 mod user_defined;
 
 pub use access::{Access, Control};
+pub use admission::{Deadline, DescriptorPermit, Patience, Permit, Turn, Turns};
 pub use batch::Request;
 pub use connection::{Connection, Cursor, Limits, MAX_RESULT_BYTES, Outcome, initialize};
 pub use copy::with_sequences;
-pub use error::{deferred_violation, locate, sqlite_error, write_in_query};
+pub use error::{database_locked, deferred_violation, locate, sqlite_error, write_in_query};
 pub use hooks::timed_out;
 pub use inspect::{ColumnInfo, Schema, StatementInfo, integrity_check, quick_check};
 pub use per_database::PerDatabase;
 pub use plain_file::prepare_plain_file;
 pub use policy::{Origin, Scope};
-pub use pool::{HolderPermit, Pool, Pooled, Read};
+pub use pool::{Pool, Pooled, Read};
 pub use settings::sqlite_defaults;
 pub use sql::*;
 pub use stack::with_stack;

@@ -29,6 +29,11 @@ impl<T> PerDatabase<T> {
         })
     }
 
+    /// How many hold the value of `database`.
+    pub(crate) fn holders(&self, database: &str) -> usize {
+        self.0.lock().get(database).map_or(0, Weak::strong_count)
+    }
+
     /// The values that somebody holds.
     pub fn all(&self) -> Vec<Arc<T>> {
         self.0.lock().values().filter_map(Weak::upgrade).collect()

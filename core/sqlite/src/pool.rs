@@ -20,6 +20,8 @@ use rusqlite::limits::Limit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::PerDatabase;
+use crate::admission::{DescriptorPermit, Descriptors, Patience, Permit, Queue, Turns};
+use crate::cache::{Cache, Purpose};
 use crate::connection::{Connection, Limits, MAX_RESULT_BYTES};
 use crate::policy::{Origin, Scope};
 
@@ -35,14 +37,14 @@ const MAX_ATTEMPTS: u32 = 10;
 /// for the connection of another query.
 const DESCRIPTOR_WAIT: Duration = Duration::from_millis(2);
 const MAX_DESCRIPTOR_WAITS: u32 = 100;
-/// The limit on the transactions and streams of one database. Each may block a thread.
-const MAX_HOLDERS: usize = 256;
-/// The limit for all databases together. A runtime of Tokio has 512 threads for blocking work by
-/// default.
-const MAX_ALL_HOLDERS: usize = 384;
-
-/// The right to keep a connection between calls.
-pub type HolderPermit = [OwnedSemaphorePermit; 2];
+/// The limit on the calls of transactions, sessions and streams that run at once. Each may block a
+/// thread, of which a runtime of Tokio has 512 by default.
+const MAX_CALLS: usize = 384;
+// The shares of the budget of descriptors, in percent. They add up to more than all of it, because
+// each allows for the worst case, and they are seldom all used up at once.
+const TRANSACTION_SHARE: usize = 60;
+const SINGLE_WRITE_SHARE: usize = 33;
+const QUERY_SHARE: usize = 20;
 
 /// The bounds of one query.
 #[derive(Clone)]
@@ -58,8 +60,10 @@ pub struct Read {
 /// level.
 pub struct Pool {
     mount: Arc<Mount>,
-    /// The most recently used last. `None` after closing.
-    idle: Mutex<Option<Vec<Connection>>>,
+    /// `None` after closing.
+    idle: Mutex<Option<Cache>>,
+    /// How many connections it has opened.
+    opened: AtomicU64,
     /// The limit for one database. All together have twice as many, so that one cannot delay the
     /// others.
     max_queries: usize,
@@ -69,9 +73,12 @@ pub struct Pool {
     /// instruction keeps its permits beyond its deadline.
     remote_queries: Arc<Semaphore>,
     remote_queries_by_database: PerDatabase<Semaphore>,
-    holders: PerDatabase<Semaphore>,
-    all_holders: Arc<Semaphore>,
-    /// The connections have used up the descriptors of the process.
+    pub turns: Turns,
+    transaction_descriptors: Descriptors,
+    single_write_descriptors: Descriptors,
+    query_descriptors: Descriptors,
+    calls: Arc<Queue>,
+    /// The process has no descriptor left, because the application has taken more than its half.
     lacks_files: AtomicBool,
     /// Held by the query that gets the next connection then.
     serial: Mutex<()>,
@@ -87,23 +94,30 @@ pub struct Pooled {
 }
 
 impl Pool {
-    pub fn new(mount: Arc<Mount>) -> Arc<Pool> {
+    /// The idle connections may take `max_cache_bytes` of memory.
+    pub fn new(mount: Arc<Mount>, max_cache_bytes: u64) -> Arc<Pool> {
         let max_queries =
             (4 * std::thread::available_parallelism().map_or(1, usize::from)).clamp(16, 128);
         let queries = Arc::new(Semaphore::new(2 * max_queries));
-        let holders = PerDatabase::default();
-        let idle = Mutex::new(Some(Vec::new()));
+        let idle = Mutex::new(Some(Cache::new(max_cache_bytes as usize, 2 * max_queries)));
         let quick = [const { AtomicU64::new(0) }; _];
         Arc::new(Pool {
             mount,
             idle,
+            opened: AtomicU64::new(0),
             max_queries,
             queries,
             queries_by_database: PerDatabase::default(),
             remote_queries: Arc::new(Semaphore::new(max_queries)),
             remote_queries_by_database: PerDatabase::default(),
-            holders,
-            all_holders: Arc::new(Semaphore::new(MAX_ALL_HOLDERS)),
+            turns: Turns::default(),
+            transaction_descriptors: Descriptors::new(
+                "transactions and streams",
+                TRANSACTION_SHARE,
+            ),
+            single_write_descriptors: Descriptors::new("writes", SINGLE_WRITE_SHARE),
+            query_descriptors: Descriptors::new("reads", QUERY_SHARE),
+            calls: Arc::new(Queue::new(MAX_CALLS)),
             lacks_files: AtomicBool::new(false),
             serial: Mutex::default(),
             quick,
@@ -119,6 +133,11 @@ impl Pool {
         2 * self.max_queries - self.queries.available_permits()
     }
 
+    /// How many connections it has opened, each of which has parsed a schema.
+    pub fn opened(&self) -> u64 {
+        self.opened.load(Relaxed)
+    }
+
     /// Closes the idle connections now, and the others when they return.
     pub fn close(&self) {
         let idle = self.idle.lock().take();
@@ -127,36 +146,85 @@ impl Pool {
         }
     }
 
-    /// Waits for the right to keep a connection to `database` between calls. Those who wait for the
-    /// write lock of one database do not delay the users of another.
+    /// Waits for the descriptors of a transaction or a stream on `database`.
     ///
     /// # Errors
     /// `BUSY_LIMIT`.
-    pub async fn admit_holder(&self, database: &str, deadline: Instant) -> Result<HolderPermit> {
-        let advice = "transactions and streams at once: end them sooner, and close unused ones";
-        let own = self.holders_of(database);
-        let busy = |max| move || busy(ErrorCode::BusyLimit, max, advice);
-        Ok([
-            admit(&own, deadline, busy(MAX_HOLDERS)).await?,
-            admit(&self.all_holders, deadline, busy(MAX_ALL_HOLDERS)).await?,
-        ])
+    pub async fn admit_transaction(
+        &self,
+        database: &str,
+        patience: Patience,
+    ) -> Result<DescriptorPermit> {
+        let count = self.connection_descriptors();
+        self.transaction_descriptors.admit_connection(database, count, patience).await
     }
 
-    fn holders_of(&self, database: &str) -> Arc<Semaphore> {
-        self.holders.get(database, || Semaphore::new(MAX_HOLDERS))
+    /// Waits for the right to run one call of a transaction, a session or a stream on a thread.
+    ///
+    /// # Errors
+    /// `BUSY_LIMIT`.
+    pub async fn admit_call(&self, patience: Patience) -> Result<Permit> {
+        let advice = "statements at once in transactions and sessions: allow more time";
+        let admitted = self.calls.admit(1, patience).await;
+        admitted.ok_or_else(|| busy(ErrorCode::BusyLimit, MAX_CALLS, advice))
+    }
+
+    /// Waits for the descriptors with which the leader runs the single writes of `database`.
+    ///
+    /// # Errors
+    /// `BUSY_LIMIT`.
+    pub async fn admit_single_writes(
+        &self,
+        database: &str,
+        deadline: Instant,
+    ) -> Result<DescriptorPermit> {
+        self.single_write_descriptors.admit_shared(database, Patience::Until(deadline)).await
+    }
+
+    /// A connection has one descriptor for its locks, and a socket unless the node is here.
+    fn connection_descriptors(&self) -> usize {
+        if self.mount.is_local() { 1 } else { 2 }
+    }
+
+    /// The connection that was [kept](Pool::keep_for_single_writes) for `database`, if any.
+    pub fn take_for_single_writes(&self, database: &str) -> Option<Connection> {
+        self.idle.lock().as_mut()?.take(database, Purpose::SingleWrites)
+    }
+
+    /// Keeps `connection` for the next thread that runs the single writes of its database.
+    pub fn keep_for_single_writes(&self, connection: Connection) {
+        self.keep(connection, Purpose::SingleWrites);
+    }
+
+    fn keep(&self, connection: Connection, purpose: Purpose) {
+        if !connection.is_idle() {
+            return;
+        }
+        let mut idle = self.idle.lock();
+        let excess = match idle.as_mut() {
+            Some(idle) => idle.put(connection, purpose),
+            None => vec![connection],
+        };
+        // The connections are closed outside the lock.
+        drop(idle);
+        drop(excess);
     }
 
     /// Borrows a connection, or opens one. Blocks.
     pub fn take(self: &Arc<Self>, database: &str, scope: Scope, origin: Origin) -> Result<Pooled> {
         let options = Options { consistency: Consistency::None, ..Options::default() };
-        let idle = self.take_idle(database);
+        let mut idle = self.take_idle(database);
+        while idle.as_mut().is_some_and(|connection| connection.native().is_replaced()) {
+            idle = self.take_idle(database);
+        }
         let open = || {
             let mut connection = Connection::open(&self.mount, database, options)?;
+            self.opened.fetch_add(1, Relaxed);
             // The same connection serves every call while they do not overlap, so one large cache
             // is enough.
             let is_alone = database == MAIN
                 && self.running() <= 1
-                && self.holders_of(database).available_permits() + 1 >= MAX_HOLDERS;
+                && self.transaction_descriptors.users(database) <= 1;
             let kibibytes = if is_alone { 16_384 } else { 2000 };
             // This also opens the files. The caller's statement meets any other error again.
             match connection.run(&format!("PRAGMA cache_size = -{kibibytes}"), &Limits::none()) {
@@ -197,9 +265,12 @@ impl Pool {
         let advice = "reads at once: send fewer, cancel unneeded ones, or allow more time";
         let busy = || busy(ErrorCode::BusyLimit, self.max_queries, advice);
         let own = self.queries_by_database.get(database, || Semaphore::new(self.max_queries));
+        let count = self.connection_descriptors();
+        let patience = Patience::Until(read.deadline);
         let permit = (
             self.admit_remote(database, &read).await?,
             admit(&own, read.deadline, busy).await?,
+            self.query_descriptors.admit_connection(database, count, patience).await?,
             admit(&self.queries, read.deadline, busy).await?,
         );
         let limits = Limits { cancel: Cancel::child([&read.cancel]), ..read.limits() };
@@ -235,7 +306,7 @@ impl Pool {
             drop(permit);
             if pool.lacks_files.load(Relaxed) && pool.running() == 0 {
                 pool.lacks_files.store(false, Relaxed);
-                let idle = pool.idle.lock().as_mut().map(std::mem::take);
+                let idle = pool.idle.lock().as_mut().map(Cache::clear);
                 drop(idle);
             }
             result
@@ -362,10 +433,7 @@ impl Pool {
     }
 
     fn take_idle(&self, database: &str) -> Option<Connection> {
-        let mut idle = self.idle.lock();
-        let idle = idle.as_mut()?;
-        let newest = idle.iter().rposition(|connection| connection.database() == database)?;
-        Some(idle.remove(newest))
+        self.idle.lock().as_mut()?.take(database, Purpose::Pool)
     }
 
     fn lend(self: &Arc<Self>, mut connection: Connection, scope: Scope, origin: Origin) -> Pooled {
@@ -408,18 +476,11 @@ impl DerefMut for Pooled {
 
 impl Drop for Pooled {
     fn drop(&mut self) {
-        let Some(connection) = self.connection.take() else { return };
-        if self.is_broken || !connection.is_idle() {
-            return;
+        if let Some(connection) = self.connection.take()
+            && !self.is_broken
+        {
+            self.pool.keep(connection, Purpose::Pool);
         }
-        let mut idle = self.pool.idle.lock();
-        let excess = idle.as_mut().and_then(|idle| {
-            idle.push(connection);
-            (idle.len() > 2 * self.pool.max_queries).then(|| idle.remove(0))
-        });
-        // The connection is closed outside the lock.
-        drop(idle);
-        drop(excess);
     }
 }
 

@@ -33,6 +33,8 @@ impl State {
             self.lock(limits)?;
         }
         let has_lock = self.has_lock();
+        // The next writers share this commit's sync.
+        self.finish_turn();
         let record = self.open.as_mut().and_then(|open| open.record.take());
         let committed = match record {
             Some(record) if record.has_writes => self.send(record),

@@ -1,9 +1,11 @@
 //! [`SharedConnection`]: the SQLite connection behind a session, a transaction or a stream. It is
 //! in the caller's process, whether or not that owns the node.
 //!
-//! Each call runs on a thread that may block ([`state`]). A transaction either holds the write lock
-//! and commits its pages, or is optimistic and sends its [`record`] to the leader ([`commit`]).
+//! Each call first waits without a thread ([`admission`]), and then runs on one that may block
+//! ([`state`]). A transaction either holds the write lock and commits its pages, or is optimistic and
+//! sends its [`record`] to the leader ([`commit`]).
 
+mod admission;
 mod commit;
 mod options;
 mod record;
@@ -17,14 +19,15 @@ mod timeouts;
 mod transaction;
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_sqlite::Limits;
+use quorumlite_sqlite::{Limits, Permit};
 
+pub(crate) use self::admission::Intent;
 pub use self::options::{TransactionMode, TransactionOptions};
 pub use self::result::TransactionResult;
 pub(crate) use self::state::{Purpose, State, Status};
@@ -37,7 +40,6 @@ pub(crate) struct SharedConnection(Arc<Inner>);
 
 struct Inner {
     node: Backend,
-    timeout: Option<Duration>,
     state: Arc<tokio::sync::Mutex<State>>,
     /// The state after the last call, for callers that cannot wait.
     status: Mutex<Status>,
@@ -57,12 +59,10 @@ impl SharedConnection {
         after: u64,
     ) -> Result<SharedConnection> {
         node.check_open()?;
-        let timeout = options.timeout;
         let closed = Cancel::child([node.closing()]);
         let state = Arc::new(State::new(node, purpose, options, after)?.into());
         Ok(SharedConnection(Arc::new(Inner {
             node: node.clone(),
-            timeout,
             state,
             status: Mutex::default(),
             closed,
@@ -87,6 +87,15 @@ impl SharedConnection {
         &self,
         work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
     ) -> Result<T> {
+        self.call_to(Intent::Other, work).await
+    }
+
+    /// As [`SharedConnection::call`], for `work` that may have to wait for the write lock.
+    pub(crate) async fn call_to<T: Send + 'static>(
+        &self,
+        intent: Intent,
+        work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let inner = self.0.clone();
         let in_flight = self.0.node.writes().token();
         let mut state = inner.state.clone().lock_owned().await;
@@ -94,25 +103,14 @@ impl SharedConnection {
             inner.node.check_open()?;
             return Err(Error::new(ErrorCode::Closed, "the session is closed: open another one"));
         }
-        // The holder of the write lock must not wait for those who wait for it.
-        let mut permit = None;
-        if state.needs_permit() {
-            let sql = inner.node.sql();
-            permit = Some(
-                inner
-                    .closed
-                    .unless(
-                        sql.pool.admit_holder(&sql.database, inner.node.deadline(inner.timeout)),
-                    )
-                    .await?,
-            );
-        }
+        let thread = inner.admit(&mut state, intent).await?;
         let limits = state.limits(&inner.closed);
         let mut abandon = Abandon(Some(limits.cancel.clone()));
         let was_running = state.transaction().is_some() && !limits.cancel.ended();
         let result = env::blocking(move || {
-            let _permit = state.keep_permit(permit);
+            let _thread = thread;
             let result = work(&mut state, &limits);
+            state.end_turn(result.as_ref().err());
             // Nobody receives this result, so the next call must report that the transaction has
             // ended.
             if was_running
@@ -146,6 +144,19 @@ impl SharedConnection {
 }
 
 impl Inner {
+    /// A transaction that cannot begin has failed, so that it does not continue without its start.
+    async fn admit(&self, state: &mut State, intent: Intent) -> Result<Option<Permit>> {
+        let admitted = self.closed.unless(boxed(state.admit(intent))).await;
+        if let Err(error) = &admitted
+            && !state.is_session()
+            && state.open.is_none()
+        {
+            state.failure.get_or_insert_with(|| error.clone());
+            *self.status.lock() = state.status();
+        }
+        admitted
+    }
+
     fn end_call(self: &Arc<Self>, state: &mut State) {
         if let Some((cancel, ended)) = state.end_call() {
             self.node.runtime().spawn(timeouts::watch(Arc::downgrade(&self.state), cancel, ended));

@@ -1,13 +1,13 @@
 //! [`State`]: a connection and its open transaction. The methods block.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::settings::ConnectionSettings;
-use quorumlite_sqlite::{Connection, HolderPermit, Limits, Pooled, Scope};
+use quorumlite_sqlite::{Connection, DescriptorPermit, Limits, Pooled, Scope, Turn};
 use quorumlite_system::Key;
 
 use super::options::{TransactionMode, TransactionOptions};
@@ -36,7 +36,12 @@ pub(crate) struct State {
     pub(super) key: Option<Key>,
     pub(super) after: u64,
     pub(super) connection: Option<Source>,
-    permit: Option<HolderPermit>,
+    /// The first value of a session's `PRAGMA busy_timeout`.
+    pub(crate) busy_timeout: Option<Duration>,
+    /// Present during a call, and while a transaction is open.
+    pub(super) descriptors: Option<DescriptorPermit>,
+    /// Present during a call that has yet to get the write lock.
+    pub(super) turn: Option<Turn>,
     pub(super) open: Option<Open>,
     /// Why the transaction has ended, if its caller may not know that.
     pub(crate) failure: Option<Error>,
@@ -106,7 +111,9 @@ impl State {
             key,
             after,
             connection: None,
-            permit: None,
+            busy_timeout: None,
+            descriptors: None,
+            turn: None,
             open: None,
             failure: None,
             failed_commit: None,
@@ -126,16 +133,11 @@ impl State {
         self.opened().is_some_and(|connection| connection.native().has_lock())
     }
 
-    pub(super) fn needs_permit(&mut self) -> bool {
-        self.permit.is_none() && !self.has_lock()
-    }
-
-    /// Returns `permit` if it is needed only during the call.
-    pub(super) fn keep_permit(&mut self, mut permit: Option<HolderPermit>) -> Option<HolderPermit> {
-        if !self.is_session() && self.permit.is_none() {
-            self.permit = permit.take();
+    /// Without a transaction, the connection is idle, and the budget can close its files.
+    pub(super) fn release_descriptors_if_idle(&mut self) {
+        if self.open.is_none() {
+            self.descriptors = None;
         }
-        permit
     }
 
     /// The limits of a call that starts now.
@@ -151,6 +153,7 @@ impl State {
         Limits {
             deadline: own.min(began + options.total_timeout.min(env::FOREVER)),
             lock_deadline,
+            turn_deadline: self.turn.as_ref().map(Turn::deadline),
             cancel: self
                 .open
                 .as_ref()
@@ -165,6 +168,7 @@ impl State {
         if self.open.is_none() && !self.is_session() {
             self.release();
         }
+        self.release_descriptors_if_idle();
         let open = self.open.as_mut()?;
         open.idle_since = env::now();
         if open.watched.is_some() {
@@ -185,7 +189,8 @@ impl State {
     pub(super) fn release(&mut self) {
         self.open = None;
         self.connection = None;
-        self.permit = None;
+        self.descriptors = None;
+        self.turn = None;
     }
 
     pub(crate) fn opened(&mut self) -> Option<&mut Connection> {
@@ -202,6 +207,7 @@ impl State {
                     let mut connection =
                         Connection::open(sql.pool.mount(), &sql.database, options)?;
                     connection.set_policy(scope, sql.origin);
+                    connection.set_busy_timeout(self.busy_timeout);
                     connection.native().set_speculative(sql.has_token);
                     (Source::Own(connection.into()), settings.or(sql.settings))
                 }

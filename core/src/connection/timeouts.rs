@@ -25,7 +25,14 @@ pub(super) async fn watch(state: Weak<Mutex<State>>, cancel: Cancel, ended: Canc
                     drop(state);
                     Some(due)
                 }
-                Some(_) => env::blocking::run(move || state.expire()).await.ok().flatten(),
+                Some(_) => {
+                    let expire = move || {
+                        let next = state.expire();
+                        state.release_descriptors_if_idle();
+                        next
+                    };
+                    env::blocking::run(expire).await.ok().flatten()
+                }
                 None => break,
             };
             let Some(next) = next else { break };

@@ -31,6 +31,9 @@ impl State {
         connection.native().set_speculative(is_recorded || is_read_only);
         let has_snapshot = is_immediate && !is_read_only;
         connection.run(if has_snapshot { "BEGIN IMMEDIATE" } else { "BEGIN" }, limits)?;
+        if has_snapshot {
+            self.finish_turn();
+        }
         let now = env::now();
         let cancel = limits.cancel.clone();
         let record = is_recorded.then(|| Record::new(self.node.is_dial_out()));
@@ -163,6 +166,22 @@ impl State {
                 .inspect_err(|error| self.abort(rolled_back(error)))?;
         }
         result
+    }
+
+    /// Runs `work` after [`State::enter`]. A wait for the write lock does not use up its time.
+    pub(crate) fn within_transaction<T>(
+        &mut self,
+        limits: &Limits,
+        work: impl FnOnce(&mut State, &Limits) -> Result<T>,
+    ) -> Result<T> {
+        let was_open = self.open.is_some();
+        self.enter(limits)?;
+        if !was_open && self.has_lock() {
+            let renewed = self.limits(&limits.cancel);
+            work(self, &renewed)
+        } else {
+            work(self, limits)
+        }
     }
 
     /// Begins the one transaction of a handle that is no session, unless it is open or has ended.

@@ -25,7 +25,7 @@ pub(super) async fn open(
 ) -> Result<Node> {
     let fence = dialer.fence;
     let attachment = Attachment::new(dialer, link.clone());
-    let node = RemoteNode::new(attachment.clone(), host, config.dir())?;
+    let node = RemoteNode::new(attachment.clone(), host, config)?;
     let ready = async {
         if node.owned().is_none() {
             compare(config, link.owner()).await?;

@@ -1,6 +1,7 @@
 //! Tests that stall a node's internals, which integration tests cannot reach.
 
 mod acknowledged;
+mod cache;
 mod failure;
 mod feature_versions;
 mod instructions;

@@ -4,11 +4,13 @@
 
 #![cfg(unix)]
 
+mod budget;
 mod file_modes;
 mod files;
 mod fork;
 mod idle;
 mod leaks;
+mod lock_queue;
 mod logging;
 mod open_files;
 #[path = "../support/mod.rs"]

@@ -4,18 +4,9 @@
 
 use quorumlite::{Config, ErrorKind, Node, Result, params};
 
+use crate::support::resources::set_limit;
 use crate::support::subprocess::ran_in_subprocess;
 use crate::support::{self, free_address, member};
-
-fn set_limit(files: u64) {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: both get a valid pointer.
-    unsafe {
-        assert_eq!(libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit), 0);
-        limit.rlim_cur = files.min(limit.rlim_max);
-        assert_eq!(libc::setrlimit(libc::RLIMIT_NOFILE, &limit), 0);
-    }
-}
 
 /// The lowest free descriptor. Only numbers below the limit can be allocated.
 fn next_descriptor() -> u64 {

@@ -11,6 +11,8 @@ pub mod freezable_disk;
 pub mod partitions;
 pub mod process;
 pub mod proxy;
+#[cfg(target_os = "linux")]
+pub mod resources;
 pub mod serializable;
 pub mod sessions;
 #[cfg(target_os = "linux")]

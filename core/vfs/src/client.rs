@@ -14,7 +14,7 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub(crate) struct Client {
-    link: Option<Box<dyn Link>>,
+    pub(crate) link: Option<Box<dyn Link>>,
     /// Requests that have a reply fail without being sent.
     pub(crate) never_blocks: bool,
 }
@@ -54,19 +54,21 @@ impl Client {
     /// Sends a request, in which the node may wait `timeout` for other nodes, and returns its
     /// reply.
     pub(crate) fn call(&mut self, call: Call, timeout: Duration) -> Result<Reply> {
-        if self.never_blocks {
-            return Err(Error::of_kind(
-                ErrorKind::Busy,
-                ErrorCode::SQLITE_BUSY,
-                "the call would have to wait",
-            ));
-        }
+        self.check_may_block()?;
         let effect = effect_of(&call);
         let reply = self.send(call, timeout)?.receive().map_err(|cause| {
             self.link = None;
             node_gone(cause, effect)
         })?;
         reply.failure.clone().map_or(Ok(reply), |failure| Err(failure.into()))
+    }
+
+    pub(crate) fn check_may_block(&self) -> Result<()> {
+        if self.never_blocks {
+            let message = "the call would have to wait";
+            return Err(Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message));
+        }
+        Ok(())
     }
 
     fn send(&mut self, call: Call, timeout: Duration) -> Result<&mut Box<dyn Link>> {

@@ -2,12 +2,14 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use quorumlite_base::env;
 use quorumlite_base::env::acceptor::{CONNECT_ATTEMPTS, CONNECT_PAUSE};
 use quorumlite_base::env::local_socket::{BLOCKING_TIME, SyncStream, WakeSocket, connect_blocking};
 use quorumlite_base::frames::{FrameReader, frame};
+use quorumlite_base::{budget, env};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Empty, MAX_FRAME_BYTES, Reply, Request, SOCKET};
 
@@ -36,11 +38,24 @@ pub type Connector = Box<dyn Fn() -> io::Result<Box<dyn Link>> + Send + Sync>;
 /// How long after a request's timeout the node may still show that it runs.
 const GRACE_TIME: Duration = Duration::from_millis(500);
 
+/// The number of [`Socket`]s in this process.
+static SOCKETS: AtomicUsize = AtomicUsize::new(0);
+
+/// Whether this process has so many sockets that 16 like it would take a quarter of the owner's
+/// descriptors, if that has the same limit.
+pub(crate) fn has_many_sockets() -> bool {
+    // Most processes have few, and need no system call to tell.
+    const ALWAYS_FEW: usize = 4;
+    let sockets = SOCKETS.load(Relaxed);
+    sockets > ALWAYS_FEW && sockets > budget::limit() / 64
+}
+
 /// Connects to the process that owns the data directory `dir`.
 pub(crate) fn connect_socket(dir: &Path) -> io::Result<Box<dyn Link>> {
     let stream = connect(dir)?;
     let dir = dir.to_owned();
     let reader = FrameReader::new(MAX_FRAME_BYTES);
+    SOCKETS.fetch_add(1, Relaxed);
     Ok(Box::new(Socket { stream, dir, reader, timeout: Duration::ZERO }))
 }
 
@@ -90,6 +105,12 @@ impl Socket {
             }
         }
         Err(io::Error::new(ErrorKind::TimedOut, "it does not answer, and may be suspended"))
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        SOCKETS.fetch_sub(1, Relaxed);
     }
 }
 

@@ -205,6 +205,11 @@ impl Mount {
         self.cache.get().lock().local = Some(connector.into());
     }
 
+    /// Whether the node runs in this process, or has done so.
+    pub fn is_local(&self) -> bool {
+        self.cache.get().lock().local.is_some()
+    }
+
     /// Returns true once for each database, unless the node runs in this process.
     pub(crate) fn is_first_lock(&self, name: &str) -> bool {
         let mut cache = self.cache.get().lock();

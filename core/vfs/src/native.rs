@@ -64,6 +64,12 @@ impl Native {
         self.connection().exists()
     }
 
+    /// Whether the database was dropped and created again, so that this idle connection is useless.
+    /// It may ask the node.
+    pub fn is_replaced(&mut self) -> bool {
+        self.connection().is_replaced()
+    }
+
     /// Whether the connection may wait for the node. If not, such a call fails instead.
     pub fn set_may_block(&mut self, may_block: bool) {
         self.connection().client.never_blocks = !may_block;

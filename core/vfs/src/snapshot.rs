@@ -12,10 +12,8 @@ const MAX_KEPT_BYTES: usize = 128 << 10;
 /// commits of earlier holders, which are not in the files yet and may still fail.
 #[derive(Default)]
 pub(crate) struct Snapshot {
-    /// `None` without a database.
-    reader: Option<Reader>,
-    /// The reader from which that was cloned. Other connections find it for as long as it lives.
-    shared_reader: Option<Arc<Reader>>,
+    /// `None` without a database, and while the connection is idle.
+    files: Option<Box<Readers>>,
     /// The reader holds a read mark, if there is a database.
     is_pinned: bool,
     pending: Vec<Change>,
@@ -27,24 +25,38 @@ pub(crate) struct Snapshot {
     pub(crate) state: State,
 }
 
+/// The open files of a connection.
+pub(crate) struct Readers {
+    own: Reader,
+    /// The reader from which that was cloned. Other connections find it for as long as it lives.
+    _shared: Arc<Reader>,
+}
+
 impl Snapshot {
     /// Uses the files of `shared` from now on, which ends the snapshot.
     pub(crate) fn open_files(&mut self, shared: Arc<Reader>) -> Result<()> {
         self.close_files();
-        self.reader = Some(shared.try_clone()?);
-        self.shared_reader = Some(shared);
+        self.files = Some(Box::new(Readers { own: shared.try_clone()?, _shared: shared }));
         Ok(())
     }
 
     pub(crate) fn close_files(&mut self) {
-        self.reader = None;
-        self.shared_reader = None;
+        self.files = None;
         self.is_pinned = false;
         self.kept = None;
     }
 
     pub(crate) fn has_files(&self) -> bool {
-        self.reader.is_some()
+        self.files.is_some()
+    }
+
+    /// Gives the files away between two snapshots, until [`Snapshot::return_files`].
+    pub(crate) fn lend_files(&mut self) -> Option<Box<Readers>> {
+        self.files.take()
+    }
+
+    pub(crate) fn return_files(&mut self, files: Option<Box<Readers>>) {
+        self.files = files;
     }
 
     pub(crate) fn is_pinned(&self) -> bool {
@@ -58,7 +70,7 @@ impl Snapshot {
         self.pending.clear();
         self.state = State::default();
         self.kept = None;
-        let Some(reader) = &mut self.reader else {
+        let Some(Readers { own: reader, .. }) = self.files.as_deref_mut() else {
             self.is_pinned = true;
             return Ok(());
         };
@@ -76,7 +88,7 @@ impl Snapshot {
     pub(crate) fn end(&mut self) {
         self.kept = None;
         if self.is_pinned
-            && let Some(reader) = &mut self.reader
+            && let Some(Readers { own: reader, .. }) = self.files.as_deref_mut()
         {
             // SQLite ignores errors from unlocking.
             _ = reader.end();
@@ -103,8 +115,8 @@ impl Snapshot {
         is_cached: impl Fn(u32) -> bool,
     ) -> Result<bool> {
         let head = grant.head.unwrap_or_default();
-        let reader = match &mut self.reader {
-            Some(reader) if head.id == self.state.id => reader,
+        let reader = match self.files.as_deref_mut() {
+            Some(files) if head.id == self.state.id => &mut files.own,
             _ => return Ok(!head.exists() && !self.state.exists()),
         };
         let mut version = 0;
@@ -129,8 +141,8 @@ impl Snapshot {
     /// Moves to the last commit in the files if that is `version`, and stops holding back the WAL
     /// before it. Returns whether it is.
     pub(crate) fn renew(&mut self, version: u64) -> Result<bool> {
-        let reader = match &mut self.reader {
-            Some(reader) if self.is_pinned => reader,
+        let reader = match self.files.as_deref_mut() {
+            Some(files) if self.is_pinned => &mut files.own,
             _ => return Ok(false),
         };
         let mut last = None;
@@ -149,7 +161,7 @@ impl Snapshot {
 
     /// The size of the real WAL's frames in bytes, including those after the snapshot.
     pub(crate) fn wal_bytes(&self) -> u64 {
-        self.reader.as_ref().map_or(0, Reader::wal_bytes)
+        self.files.as_ref().map_or(0, |files| files.own.wal_bytes())
     }
 
     pub(crate) fn has_pending(&self) -> bool {
@@ -188,7 +200,7 @@ impl Pages for Snapshot {
             page.copy_from_slice(kept);
             return Ok(());
         }
-        let reader = self.reader.as_mut().ok_or(Error::NotOpen)?;
+        let reader = &mut self.files.as_mut().ok_or(Error::NotOpen)?.own;
         if number <= reader.shape().page_count {
             reader.read(number, page)?;
         } else {

@@ -11,6 +11,12 @@ use rustix::fs::{Mode, OFlags};
 /// The lowest descriptor that our files may use.
 const FIRST: i32 = 3;
 
+/// The soft limit on the descriptors of this process, if it has one.
+pub fn limit() -> Option<usize> {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current?;
+    limit.try_into().ok()
+}
+
 /// Opens `/dev/null` on any of descriptors 0 to 2 that is closed. Call this before a library opens
 /// descriptors that we cannot move, such as a runtime's.
 pub fn fill_standard() -> io::Result<()> {

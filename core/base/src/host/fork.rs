@@ -31,6 +31,13 @@ const MAX_DESCRIPTORS: usize = 1 << 17;
 static CLOSE_ON_FORK: [AtomicU64; MAX_DESCRIPTORS / 64] =
     [const { AtomicU64::new(0) }; MAX_DESCRIPTORS / 64];
 
+static OPEN_DESCRIPTORS: AtomicUsize = AtomicUsize::new(0);
+
+/// The number of [`CloseOnFork`] descriptors, which are nearly all of ours.
+pub fn open_descriptors() -> usize {
+    OPEN_DESCRIPTORS.load(Ordering::SeqCst)
+}
+
 /// A descriptor that forked children do not inherit.
 #[derive(Debug)]
 pub struct CloseOnFork<T> {
@@ -57,6 +64,7 @@ struct Mark(RawFd);
 impl<T: AsRawFd> CloseOnFork<T> {
     fn keep(inner: T) -> CloseOnFork<T> {
         install();
+        OPEN_DESCRIPTORS.fetch_add(1, Ordering::SeqCst);
         let number = inner.as_raw_fd();
         if let Some(bits) = CLOSE_ON_FORK.get(number as usize / 64) {
             bits.fetch_or(1 << (number % 64), Ordering::SeqCst);
@@ -90,6 +98,7 @@ impl<T: AsRawFd> CloseOnFork<T> {
 impl Drop for Mark {
     fn drop(&mut self) {
         std::mem::forget(ForkGuard::new());
+        OPEN_DESCRIPTORS.fetch_sub(1, Ordering::SeqCst);
         if let Some(bits) = CLOSE_ON_FORK.get(self.0 as usize / 64) {
             bits.fetch_and(!(1 << (self.0 % 64)), Ordering::SeqCst);
         }

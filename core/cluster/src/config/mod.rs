@@ -86,6 +86,8 @@ pub struct Config {
     pub has_url_consistency: bool,
     pub(crate) max_database_bytes: Option<u64>,
     pub(crate) max_log_bytes: u64,
+    #[doc(hidden)]
+    pub max_cache_bytes: u64,
     pub(crate) check_interval: Duration,
     pub(crate) failure_timeout: Duration,
     pub(crate) webhooks: WebhookOptions,
@@ -444,6 +446,14 @@ impl Config {
         self.failure_timeout = timeout;
         self
     }
+
+    /// The memory in bytes for the idle connections of this process, with their schemas, statements
+    /// and pages. The default is 128 MiB, which is enough for several hundred databases. A database
+    /// whose connection was dropped must parse its schema again at its next use.
+    pub fn max_cache_bytes(mut self, bytes: u64) -> Self {
+        self.max_cache_bytes = bytes;
+        self
+    }
 }
 
 impl Config {
@@ -493,6 +503,7 @@ impl Config {
             has_url_consistency: false,
             max_database_bytes: None,
             max_log_bytes: 32 * 1024 * 1024,
+            max_cache_bytes: 128 * 1024 * 1024,
             check_interval: Duration::from_secs(24 * 3600),
             failure_timeout: Timing::DEFAULT,
             webhooks: WebhookOptions::default(),

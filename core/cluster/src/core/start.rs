@@ -77,7 +77,7 @@ impl ClusterCore {
             begin_timeline(&directory, store).await?;
         }
         let request_ids = RequestIds::new()?;
-        let pool = Pool::new(Mount::open(directory.path())?);
+        let pool = Pool::new(Mount::open(directory.path())?, config.max_cache_bytes);
         let identity = Arc::new(load_identity(config, &directory, request_ids.instance())?);
         let network = Network::open(config, &identity).await?;
 

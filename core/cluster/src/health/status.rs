@@ -95,10 +95,11 @@ impl Reporter {
         let is_dial_out = self.replica.is_dial_out();
         let (local, remote) = self.replica.memory().read_lease.reads();
         let write_locks = self.databases.write_locks.status();
+        let turn_waiters = self.databases.reads.pool.turns.waiters();
         Status {
             write_lock_holder: write_locks.holder,
             write_lock_held_us: write_locks.held_for.map(|held| held.as_micros() as u64),
-            write_lock_waiters: write_locks.waiters,
+            write_lock_waiters: write_locks.waiters + turn_waiters as u64,
             local_read_percent: (100 * local).checked_div(local + remote).map(|share| share as u32),
             failures_tolerated: (!is_dial_out).then(|| tolerance.failures()),
             database_error: self.databases.files.error(),

@@ -55,6 +55,7 @@ impl Session {
     pub(super) async fn handle(&mut self, node: &Arc<Sessions>, request: Request) -> Option<Reply> {
         let timeout = Duration::from_millis(request.timeout_ms).min(env::FOREVER);
         let with_index = |index| Reply { index, ..Reply::default() };
+        self.unpin(node);
         let reply = match request.call {
             Some(Call::Unlock(_)) => {
                 self.lock = None;
@@ -81,6 +82,16 @@ impl Session {
         };
         let failed = |error: Error| Reply { failure: Some((&error).into()), ..Reply::default() };
         Some(reply.unwrap_or_else(failed))
+    }
+
+    /// Any request after `Open` shows that the connection has opened its files. The writer of a file
+    /// that the application knows stays open, because it locks other programs out.
+    fn unpin(&mut self, node: &Sessions) {
+        if let Some(user) = &mut self.user
+            && node.replica.store().places().is_private(user.name())
+        {
+            user.unpin();
+        }
     }
 
     /// Answers the requests that may wait for a timer.
@@ -146,6 +157,7 @@ impl Session {
 
     /// Answers a request for the lock if that needs no wait.
     pub(super) fn try_lock(&mut self, node: &Sessions, request: &Lock) -> Option<Reply> {
+        self.unpin(node);
         let is_new = self.lock.is_none() && self.place.is_none();
         if !node.takeover.grace_period.is_over() || !is_new || node.replica.stopped().is_some() {
             return None;
@@ -329,6 +341,11 @@ impl Session {
     pub(super) fn end(mut self, node: &Arc<Sessions>) {
         node.files.runners.replace(&mut self.runner, None);
         self.lock = None;
+        let places = node.replica.store().places();
+        // Nobody waits for a private file to be complete, so the next sync may do that.
+        if self.user.take_if(|user| places.is_private(user.name())).is_some() {
+            node.files.checker.note_activity();
+        }
         if self.user.is_some() {
             let sessions = node.clone();
             let close = async move { self.close(&sessions).await };

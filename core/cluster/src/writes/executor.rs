@@ -195,6 +195,11 @@ impl Executor {
         if let Err(error) = has_time.and(self.limits.admit(database, &writes, deadline).await) {
             return Ok(Answer { failure: Some(error), ..Answer::default() });
         }
+        let admission = self.databases.reads.pool.admit_single_writes(database, deadline);
+        let _descriptors = match admission.await {
+            Ok(descriptors) => descriptors,
+            Err(error) => return Ok(Answer { failure: Some(error), ..Answer::default() }),
+        };
         let units = writes.iter().map(|write| write.bytes / UNIT + 1).sum::<usize>().min(CAPACITY);
         let capacity = self.capacity.get(database, || Semaphore::new(CAPACITY));
         let permit = capacity.acquire_many_owned(units as u32).await;
@@ -247,7 +252,8 @@ impl Executor {
     /// Runs the writes of `queue` on this thread, until that is idle or abandoned.
     fn work(&self, queue: &Arc<Queue>, generation: u64) {
         let cancel = Cancel::child([&self.closing]);
-        let mut worker = Worker::new(&self.replica, &self.databases, queue, generation, cancel);
+        let mut worker =
+            Worker::new(&self.replica, &self.databases, &self.threads, queue, generation, cancel);
         loop {
             let has_panicked = catch_unwind(AssertUnwindSafe(|| worker.run())).is_err();
             let mut queues = self.queues.lock();

@@ -25,6 +25,7 @@ use quorumlite_sqlite::{Connection, Request};
 use quorumlite_system::proto::Receipts;
 use quorumlite_system::{CommandResult, Lookup, Lookups};
 use quorumlite_vfs::Options;
+use tokio_util::task::TaskTracker;
 
 use super::queue::{Ending, Finished, Item, Queue, Running, Wait};
 use crate::databases::Databases;
@@ -32,6 +33,8 @@ use crate::replica::Replica;
 
 /// The thread ends, and closes its connection, after this long without a write.
 const IDLE_TIME: Duration = Duration::from_secs(5);
+/// Beyond this many threads, an idle one ends at once, and leaves its connection to the next.
+const MAX_IDLE_THREADS: usize = 8;
 /// A batch lingers for at most one and a half times the duration of the last one, and this.
 const MAX_LINGER: Duration = Duration::from_millis(5);
 /// The pause before a batch runs again grows by this much each time, up to [`MAX_RETRY_DELAY`].
@@ -52,6 +55,8 @@ const VERDICT_TIME: Duration = Duration::from_millis(100);
 pub(super) struct Worker<'a> {
     replica: &'a Replica,
     databases: &'a Databases,
+    /// The threads of all databases.
+    threads: &'a TaskTracker,
     queue: &'a Queue,
     generation: u64,
     cancel: Cancel,
@@ -62,11 +67,12 @@ impl<'a> Worker<'a> {
     pub(super) fn new(
         replica: &'a Replica,
         databases: &'a Databases,
+        threads: &'a TaskTracker,
         queue: &'a Queue,
         generation: u64,
         cancel: Cancel,
     ) -> Worker<'a> {
-        Worker { replica, databases, queue, generation, cancel, connection: None }
+        Worker { replica, databases, threads, queue, generation, cancel, connection: None }
     }
 
     /// Returns when the queue is idle, or this thread has been abandoned.
@@ -107,8 +113,15 @@ impl<'a> Worker<'a> {
             }
             self.roll_back();
         }
-        let first_job = Wait { jobs: 1, until: env::now() + IDLE_TIME };
-        self.queue.take(self.generation, &[linger, first_job])
+        if self.threads.len() <= MAX_IDLE_THREADS {
+            let first_job = Wait { jobs: 1, until: env::now() + IDLE_TIME };
+            return self.queue.take(self.generation, &[linger, first_job]);
+        }
+        let items = self.queue.take(self.generation, &[linger]);
+        if let Some(connection) = self.connection.take_if(|_| items.is_none()) {
+            self.databases.reads.pool.keep_for_single_writes(connection);
+        }
+        items
     }
 
     /// Ends the transaction, if there is one. If that fails, the connection is closed.
@@ -169,7 +182,11 @@ impl<'a> Worker<'a> {
     }
 
     fn connect(&self) -> Result<Connection> {
-        let mount = self.databases.reads.pool.mount();
+        let pool = &self.databases.reads.pool;
+        if let Some(kept) = pool.take_for_single_writes(&self.queue.name) {
+            return Ok(kept);
+        }
+        let mount = pool.mount();
         let timeout = self.databases.timeout;
         let options =
             Options { timeout, consistency: Consistency::None, ..mount.default_options() };

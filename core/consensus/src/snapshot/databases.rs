@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use quorumlite_base::budget;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_pages::DATABASE_DESCRIPTORS;
 use quorumlite_pages::proto::{FetchRequest, FetchResponse};
 use quorumlite_pages::store::Store;
 use quorumlite_system::Catalog;
@@ -15,8 +17,8 @@ use super::source::{Ask, Source, run_transfer};
 use crate::errors::not_ready;
 use crate::proto::Method;
 
-/// The number of databases that a member fetches at once. A small one takes four syncs, which the
-/// file system can combine with those of others.
+/// The number of databases that a member fetches at once, if it has the descriptors. A small one
+/// takes four syncs, which the file system can combine with those of others.
 const MEMBER_CONCURRENCY: usize = 16;
 /// The same for a dial-out replica.
 const DISTANT_CONCURRENCY: usize = 4;
@@ -48,6 +50,7 @@ pub(super) async fn fetch_catalog(
     };
     let is_distant = sources.iter().any(Source::is_distant);
     let concurrency = if is_distant { DISTANT_CONCURRENCY } else { MEMBER_CONCURRENCY };
+    let concurrency = (budget::share(25) / DATABASE_DESCRIPTORS).clamp(1, concurrency);
     let pace = &Pace::new(catalog.len(), concurrency);
     let fetch = move |name: String| async move {
         let fetched = fetch_from_any(store, &name, index, sources, pace, on_response).await;

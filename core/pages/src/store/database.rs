@@ -5,6 +5,8 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Instant;
 
+use quorumlite_base::budget::{Holder, Usage};
+use quorumlite_base::env;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::sync::Mutex;
 
@@ -23,6 +25,8 @@ pub(super) struct Database {
     pub(super) file: Mutex<FileState>,
     /// The number of [`User`]s.
     users: AtomicUsize,
+    /// How many of them need the writer to stay open.
+    pins: AtomicUsize,
 }
 
 /// What is known about the file of a database.
@@ -70,8 +74,12 @@ pub(super) struct Pause {
     pub(super) next_bytes: u64,
 }
 
-/// Keeps a database's files open, so that connections can read them.
-pub struct User(Arc<Database>);
+/// Keeps a database from being closed as idle. Until it is [unpinned](User::unpin), the budget does
+/// not take the writer either, without which no reader can be opened.
+pub struct User {
+    database: Arc<Database>,
+    is_pinning: bool,
+}
 
 impl Database {
     pub(super) fn new(name: &str) -> Database {
@@ -80,6 +88,7 @@ impl Database {
             history: Mutex::default(),
             file: Mutex::default(),
             users: AtomicUsize::new(0),
+            pins: AtomicUsize::new(0),
         }
     }
 
@@ -99,6 +108,32 @@ impl Database {
     /// Whether a connection has it open, or it has recent commits.
     pub(super) fn is_in_use(&self) -> bool {
         self.has_users() || !self.file.lock().is_sealed()
+    }
+}
+
+impl Holder for Database {
+    fn usage(&self) -> Usage {
+        match self.file.try_lock() {
+            Some(file) if file.writer.is_none() => Usage::Closed,
+            Some(file) if self.pins.load(SeqCst) == 0 => {
+                Usage::IdleSince(file.used.unwrap_or_else(env::now))
+            }
+            _ => Usage::InUse,
+        }
+    }
+
+    /// This syncs nothing. It leaves the files as a crash of the process would, and the history
+    /// keeps their commits in the log until a later sync has opened them again. Readers continue.
+    fn close_if_idle(&self) {
+        let Some(mut file) = self.file.try_lock() else { return };
+        // A user pins the writer before it locks the file to open that.
+        if self.pins.load(SeqCst) > 0 {
+            return;
+        }
+        // Files that another program has removed stay open until they are inspected.
+        let Some(writer) = file.writer.take_if(|writer| writer.is_in_place()) else { return };
+        let is_closed = !self.has_users() && writer.is_sealed() && writer.close().unwrap_or(false);
+        file.is_evicted = !is_closed;
     }
 }
 
@@ -122,17 +157,25 @@ impl FileState {
 impl User {
     pub(super) fn new(database: Arc<Database>) -> User {
         database.users.fetch_add(1, SeqCst);
-        User(database)
+        database.pins.fetch_add(1, SeqCst);
+        User { database, is_pinning: true }
     }
 
     /// The name of the database.
     pub fn name(&self) -> &str {
-        &self.0.name
+        &self.database.name
+    }
+
+    /// Says that the user has opened its reader, and can do without the writer.
+    pub fn unpin(&mut self) {
+        if std::mem::take(&mut self.is_pinning) {
+            self.database.pins.fetch_sub(1, SeqCst);
+        }
     }
 
     /// Drops this, and returns the name of the database if that has no user now.
     pub fn leave(self) -> Option<String> {
-        let database = self.0.clone();
+        let database = self.database.clone();
         drop(self);
         (!database.has_users()).then(|| database.name.clone())
     }
@@ -140,6 +183,7 @@ impl User {
 
 impl Drop for User {
     fn drop(&mut self) {
-        self.0.users.fetch_sub(1, SeqCst);
+        self.unpin();
+        self.database.users.fetch_sub(1, SeqCst);
     }
 }

@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use quorumlite_base::env;
 use quorumlite_base::sync::Mutex;
+use quorumlite_base::{budget, env};
 
+use crate::files::DATABASE_DESCRIPTORS;
 use crate::proto::State;
 use crate::reader::Reader;
 
@@ -15,7 +16,7 @@ use crate::reader::Reader;
 const SERVE_TIME: Duration = Duration::from_secs(30);
 /// The most snapshots of one device.
 const MAX_PER_DEVICE: usize = 8;
-/// The most snapshots of all devices.
+/// The most snapshots of all devices, which may also take only a third of the budget.
 const MAX_FOR_DEVICES: usize = 32;
 /// The same for all members. Each fetches 16 databases at once, and starts all of them again if one
 /// snapshot ends, so members that exceeded this together would never finish.
@@ -49,7 +50,8 @@ impl ServedSnapshots {
         let mut by_id = self.by_id.lock();
         if device.is_some() {
             make_room(&mut by_id, MAX_PER_DEVICE, |other| other.device == device);
-            make_room(&mut by_id, MAX_FOR_DEVICES, |other| other.device.is_some());
+            let max = (budget::share(33) / DATABASE_DESCRIPTORS).clamp(1, MAX_FOR_DEVICES);
+            make_room(&mut by_id, max, |other| other.device.is_some());
         } else {
             make_room(&mut by_id, MAX_FOR_MEMBERS, |other| other.device.is_none());
         }

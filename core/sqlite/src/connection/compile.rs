@@ -145,6 +145,7 @@ impl Connection {
     }
 
     pub(crate) fn compile(&mut self, sql: &str) -> Result<Prepared> {
+        self.compiled.count += 1;
         let is_remote = self.hooks.policy.get().is_remote();
         if is_remote {
             self.unlisted()?.check_text(sql)?;

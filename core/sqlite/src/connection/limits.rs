@@ -5,6 +5,8 @@ use std::time::Instant;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 
+use crate::admission::Deadline;
+
 /// The default limit on the memory of a result, in bytes.
 pub const MAX_RESULT_BYTES: usize = 64 << 20;
 
@@ -14,6 +16,8 @@ pub struct Limits {
     pub deadline: Instant,
     /// How long to wait for the write lock, unless the session has set `PRAGMA busy_timeout`.
     pub lock_deadline: Instant,
+    /// Replaces both of those if the call has waited for a turn, and extends `deadline` likewise.
+    pub turn_deadline: Option<Deadline>,
     pub cancel: Cancel,
     /// The limit on the memory of the result, in bytes.
     pub max_bytes: usize,
@@ -26,6 +30,7 @@ impl Limits {
         Limits {
             deadline,
             lock_deadline: deadline,
+            turn_deadline: None,
             cancel: cancel.clone(),
             max_bytes: MAX_RESULT_BYTES,
             is_lossy: false,

@@ -3,9 +3,9 @@
 mod compile;
 mod execute;
 mod limits;
+mod usage;
 
 use std::collections::BTreeMap;
-use std::ffi::c_int;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -28,6 +28,8 @@ use rusqlite::{OpenFlags, ffi};
 use self::compile::Cached;
 pub use self::execute::{Cursor, Outcome};
 pub use self::limits::{Limits, MAX_RESULT_BYTES};
+use self::usage::Compiled;
+pub(crate) use self::usage::Memory;
 use crate::error::{convert, too_much_memory};
 use crate::hooks::Hooks;
 use crate::policy::{Origin, Policy, Scope};
@@ -46,6 +48,7 @@ pub struct Connection {
     statements: LruCache<String, Cached, FixedState>,
     cursors: BTreeMap<Cursor, Prepared>,
     cursor_count: u64,
+    compiled: Compiled,
     /// `None` for a plain file.
     native: Option<Native>,
     pub(crate) sqlite: rusqlite::Connection,
@@ -153,6 +156,7 @@ impl Connection {
             statements: LruCache::with_hasher(CACHED_STATEMENTS, FixedState::default()),
             cursors: BTreeMap::new(),
             cursor_count: 0,
+            compiled: Compiled::default(),
             native,
             sqlite,
             hooks: Box::default(),
@@ -216,6 +220,15 @@ impl Connection {
         self.settings
     }
 
+    /// The value of `PRAGMA busy_timeout`, if it was set.
+    pub fn busy_timeout(&self) -> Option<Duration> {
+        self.hooks.busy_timeout.get()
+    }
+
+    pub fn set_busy_timeout(&mut self, timeout: Option<Duration>) {
+        self.hooks.busy_timeout.set(timeout);
+    }
+
     pub fn in_transaction(&self) -> bool {
         !self.sqlite.is_autocommit()
     }
@@ -244,19 +257,7 @@ impl Connection {
 
     /// Whether the transaction would fail at its commit, because of a deferred foreign key.
     pub fn violates_deferred(&self) -> bool {
-        let mut current: c_int = 0;
-        let mut highest: c_int = 0;
-        // SAFETY: the connection is open.
-        unsafe {
-            ffi::sqlite3_db_status(
-                self.sqlite.handle(),
-                ffi::SQLITE_DBSTATUS_DEFERRED_FKS,
-                &raw mut current,
-                &raw mut highest,
-                0,
-            )
-        };
-        current > 0
+        self.status(ffi::SQLITE_DBSTATUS_DEFERRED_FKS) > 0
     }
 
     /// Commits with `receipts` even if no page has changed, and returns the log index.
@@ -308,10 +309,14 @@ impl Connection {
         let memory = hooks.policy.get().is_remote().then_some(memory::LIMIT);
         let _floats = StandardFloats::new();
         let _temporary_files = TemporaryFiles::in_folder(self.temporary_folder.clone());
-        let ((result, is_exceeded), cause) =
-            hooks.during(limits.deadline, limits.lock_deadline, &limits.cancel, || {
-                stack::with_stack(|| capture_error(|| memory::with_limit(memory, || work(self))))
-            });
+        let turn_deadline = limits.turn_deadline.clone();
+        let ((result, is_exceeded), cause) = hooks.during(
+            limits.deadline,
+            limits.lock_deadline,
+            turn_deadline,
+            &limits.cancel,
+            || stack::with_stack(|| capture_error(|| memory::with_limit(memory, || work(self)))),
+        );
         result.map_err(|error| {
             let error = cause
                 .or(hooks.failure.take())

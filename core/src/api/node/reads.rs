@@ -81,8 +81,8 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// As [`Node::query`], and `Busy` (`BUSY_LIMIT`) if this process keeps 256 streams and
-    /// transactions open until the deadline.
+    /// As [`Node::query`], and `Busy` (`BUSY_LIMIT`) if this process keeps too many streams and
+    /// transactions open until the timeout.
     pub fn query_stream(
         &self,
         statement: Statement,

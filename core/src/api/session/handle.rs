@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
@@ -15,7 +16,7 @@ use super::options::SessionOptions;
 use super::statements::{self, Streamed};
 use crate::backend::Backend;
 use crate::connection::row_stream::RowStream;
-use crate::connection::{Purpose, SharedConnection, TransactionResult, query_stream};
+use crate::connection::{Intent, Purpose, SharedConnection, TransactionResult, query_stream};
 use crate::options::ReadOptions;
 
 /// A query with a larger result runs again, and streams it.
@@ -50,6 +51,13 @@ impl Session {
         let connection =
             SharedConnection::new(node, purpose, options.of_transaction(), options.after)?;
         Ok(Session { connection, options })
+    }
+
+    /// Gives a new session a value for `PRAGMA busy_timeout`. Unlike that statement, this opens no
+    /// connection and takes no thread.
+    #[doc(hidden)]
+    pub fn set_busy_timeout(&self, timeout: Duration) {
+        self.connection.try_call(|state| state.busy_timeout.replace(timeout));
     }
 
     /// Runs one statement of any kind.
@@ -106,8 +114,11 @@ impl Session {
             }
         }
         let mode = self.options.transaction_mode;
+        let intent = statements::intent(&statement.sql, mode);
         self.connection
-            .call(move |state, limits| statements::execute(state, statement, mode, streams, limits))
+            .call_to(intent, move |state, limits| {
+                statements::execute(state, statement, mode, streams, limits)
+            })
             .await
     }
 
@@ -121,7 +132,7 @@ impl Session {
     ) -> Result<Vec<TransactionResult>> {
         let batch: Vec<Statement> = statements.into_iter().map(Into::into).collect();
         self.connection
-            .call(move |state, limits| {
+            .call_to(Intent::Write, move |state, limits| {
                 statements::write(state, limits, |state| state.run_batch(&batch, limits))
             })
             .await
@@ -139,7 +150,7 @@ impl Session {
     ) -> Result<TransactionResult> {
         let sql = sql.into();
         self.connection
-            .call(move |state, limits| {
+            .call_to(Intent::Write, move |state, limits| {
                 statements::write(state, limits, |state| state.run_many(&sql, &rows, limits))
             })
             .await

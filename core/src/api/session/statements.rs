@@ -13,7 +13,7 @@ use quorumlite_sqlite::{
 };
 
 use crate::connection::row_stream::RowStream;
-use crate::connection::{State, TransactionMode, TransactionResult, is_conflict};
+use crate::connection::{Intent, State, TransactionMode, TransactionResult, is_conflict};
 
 /// How often a write outside a transaction runs again after a conflict.
 const RETRIES: u32 = 10;
@@ -63,6 +63,13 @@ pub(crate) fn execute(
         });
     }
     reporting(state, |state| run(state, statement))
+}
+
+/// Whether `sql` will probably ask for the write lock. A plain BEGIN has `mode`.
+pub(super) fn intent(sql: &str, mode: TransactionMode) -> Intent {
+    let is_begin = first_keyword(sql).eq_ignore_ascii_case("BEGIN");
+    let begins_immediate = is_begin && transaction_mode(sql, mode).0 == TransactionMode::Immediate;
+    if begins_immediate || Verb::of(sql) == Verb::Change { Intent::Write } else { Intent::Other }
 }
 
 /// Migration tools turn foreign keys off after BEGIN to rebuild a table. Its DROP must not cascade

@@ -13,7 +13,7 @@ use quorumlite_sqlite::{Limits, Verb, begins_with, write_in_query};
 use crate::backend::Backend;
 use crate::connection::row_stream::RowStream;
 use crate::connection::{
-    Purpose, SharedConnection, State, TransactionOptions, TransactionResult, is_conflict,
+    Intent, Purpose, SharedConnection, State, TransactionOptions, TransactionResult, is_conflict,
 };
 
 const OVER: ErrorCode = ErrorCode::ConfigTransactionOver;
@@ -76,9 +76,17 @@ impl Transaction {
         &self,
         work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
     ) -> Result<T> {
+        self.call_to(Intent::Read, work).await
+    }
+
+    async fn call_to<T: Send + 'static>(
+        &self,
+        intent: Intent,
+        work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         self.check()?;
         self.connection
-            .call(|state, limits| state.enter(limits).and_then(|()| work(state, limits)))
+            .call_to(intent, |state, limits| state.within_transaction(limits, work))
             .await
     }
 
@@ -134,8 +142,9 @@ impl Transaction {
         params: impl Into<Params>,
     ) -> Result<TransactionResult> {
         let statement = Statement::new(sql, params);
-        self.call(|state, limits| {
-            let is_change = Verb::of(&statement.sql) == Verb::Change;
+        let is_change = Verb::of(&statement.sql) == Verb::Change;
+        let intent = if is_change { Intent::Write } else { Intent::Read };
+        self.call_to(intent, move |state, limits| {
             if is_change && state.uses_vectors(&statement.sql, limits)? {
                 state.atomically(|state| state.run(statement, limits))
             } else {
@@ -154,7 +163,7 @@ impl Transaction {
         statements: impl IntoIterator<Item = S>,
     ) -> Result<Vec<TransactionResult>> {
         let statements: Vec<Statement> = statements.into_iter().map(Into::into).collect();
-        self.call(move |state, limits| state.run_batch(&statements, limits)).await
+        self.call_to(Intent::Write, move |state, limits| state.run_batch(&statements, limits)).await
     }
 
     /// Runs `sql` once for each of `rows`, atomically, and several times faster than
@@ -169,7 +178,7 @@ impl Transaction {
         rows: Vec<Params>,
     ) -> Result<TransactionResult> {
         let sql = sql.into();
-        self.call(move |state, limits| state.run_many(&sql, &rows, limits)).await
+        self.call_to(Intent::Write, move |state, limits| state.run_many(&sql, &rows, limits)).await
     }
 
     /// Creates a savepoint for [`Transaction::rollback_to_savepoint`]. Savepoints nest.

@@ -1,6 +1,5 @@
 //! [`RemoteNode`]: the state of one handle that was opened as a client.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -10,6 +9,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
+use quorumlite_cluster::config::Config;
 use quorumlite_pages::{ClosableMemory, MemoryGuard, SharedMemory};
 use quorumlite_sqlite::Pool;
 use quorumlite_vfs::Mount;
@@ -55,13 +55,14 @@ impl RemoteNode {
     pub(crate) fn new(
         attachment: Arc<Attachment>,
         host: Option<LocalNode>,
-        dir: &Path,
+        config: &Config,
     ) -> Result<RemoteNode> {
+        let dir = config.dir();
         let handle = Handle {
             attachment,
             host,
             memory: ClosableMemory::new(SharedMemory::open(dir)?).into(),
-            pool: Pool::new(Mount::open(dir)?),
+            pool: Pool::new(Mount::open(dir)?, config.max_cache_bytes),
             queue: Arc::default(),
             status_cache: StatusCache::default(),
             closed: AtomicBool::new(false),

@@ -2,16 +2,22 @@
 
 use std::sync::Arc;
 
+use quorumlite_base::budget;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork;
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{Access, Open, Opened};
-use quorumlite_pages::{SharedMemory, names};
+use quorumlite_pages::proto::{Access, Empty, Open, Opened};
+use quorumlite_pages::{DATABASE_DESCRIPTORS, SharedMemory, names};
 
+use super::idle::IdleState;
 use super::{Connection, Lock};
 use crate::client::Client;
 use crate::snapshot::Snapshot;
+
+/// The most that opening a database takes: its shared reader, the connection's own descriptor,
+/// and either the writer or a socket.
+const OPENING_DESCRIPTORS: usize = 2 * DATABASE_DESCRIPTORS + 1;
 
 /// What was true when the files were opened.
 pub(super) struct OpenFiles {
@@ -59,14 +65,25 @@ impl Connection {
     fn open_files(&mut self, is_damaged: bool) -> Result<()> {
         self.files = None;
         self.snapshot.close_files();
-        let opened = self.attach(is_damaged)?;
+        self.client.check_may_block()?;
+        let reserve = || budget::reserve(OPENING_DESCRIPTORS, self.options.timeout);
+        let _reservation = self.is_private.then(reserve).transpose()?;
+        let opened = self.attach(is_damaged).and_then(|opened| self.open_readers(&opened));
+        if self.is_private {
+            // The node has kept the writer open for this.
+            self.client.notify(Call::Unlock(Empty {}));
+        }
+        opened
+    }
+
+    fn open_readers(&mut self, opened: &Opened) -> Result<()> {
         // A link may have been added, changed or removed.
         self.paths = self.mount.places.paths(&self.name);
         let database = FileId::at(self.path()).ok();
         if opened.id != 0 {
-            self.snapshot.open_files(self.mount.reader(&self.paths, &opened)?)?;
+            self.snapshot.open_files(self.mount.reader(&self.paths, opened)?)?;
         }
-        let memory = self.mount.memory(&opened)?;
+        let memory = self.mount.memory(opened)?;
         self.files = Some(OpenFiles { memory, epoch: opened.epoch, database });
         Ok(())
     }
@@ -80,6 +97,7 @@ impl Connection {
         // The request releases it.
         self.lock = Lock::Free;
         self.client.connect(|| self.mount.connect())?;
+        self.idle.has_left_node = false;
         let open = Open { database: self.name.clone(), is_damaged, access: self.access.into() };
         let opened = self.call(Call::Open(open))?.opened.ok_or_else(not_replicated)?;
         if self.access == Access::Create {
@@ -106,6 +124,7 @@ impl Connection {
             self.client = Client::default();
             self.snapshot = Snapshot::default();
             self.files = None;
+            self.idle = IdleState::default();
             self.lock = Lock::Free;
         }
     }
@@ -113,12 +132,15 @@ impl Connection {
     /// Copies the real WAL into the real database file, and empties it if `truncates`. Returns
     /// whether that is complete.
     pub(crate) fn checkpoint(&mut self, truncates: bool) -> Result<bool> {
+        self.become_active();
         // Unlike a read, which can do without the node, this must connect again.
         if !self.client.is_connected() {
             self.files = None;
         }
         self.peek(0, &mut [])?;
-        match self.call(Call::Checkpoint(truncates)) {
+        let checkpointed = self.call(Call::Checkpoint(truncates));
+        self.become_idle();
+        match checkpointed {
             Ok(_) => Ok(true),
             Err(error) if error.code() == ErrorCode::SQLITE_BUSY => Ok(false),
             Err(error) => Err(error),

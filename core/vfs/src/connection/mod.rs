@@ -2,7 +2,8 @@
 //!
 //! A transaction takes a snapshot (`reading.rs`) of the files that the node has named (`files.rs`).
 //! To write, it takes the write lock (`write_lock.rs`), which may come with the pending commits of
-//! earlier holders (`pending.rs`), and then sends its pages to the node (`commit.rs`).
+//! earlier holders (`pending.rs`), and then sends its pages to the node (`commit.rs`). Between
+//! transactions, its descriptors may be closed (`idle.rs`).
 //!
 //! Invariants:
 //! - SQLite's page cache is dropped unless it holds the version that a transaction reads.
@@ -14,6 +15,7 @@
 
 mod commit;
 mod files;
+mod idle;
 mod locking_mode;
 mod page_cache;
 mod pending;
@@ -28,10 +30,11 @@ use std::sync::atomic::Ordering::SeqCst;
 use quorumlite_base::error::Result;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Access, Empty, Grant, Reply};
-use quorumlite_pages::{MAIN, Paths, Shape};
+use quorumlite_pages::{Paths, Shape};
 
 use self::commit::Attachment;
 use self::files::{OpenFiles, Process};
+use self::idle::IdleState;
 use self::locking_mode::LockingMode;
 use self::page_cache::PageCache;
 use self::reading::KnownHeader;
@@ -45,6 +48,8 @@ pub(crate) struct Connection {
     paths: Paths,
     /// See [`Mount::keep_link`].
     _link: Option<Arc<()>>,
+    /// See [`quorumlite_pages::Places::is_private`].
+    is_private: bool,
 
     // What the application or the native API has chosen.
     pub(crate) options: Options,
@@ -61,6 +66,7 @@ pub(crate) struct Connection {
     /// The one that has opened the descriptors.
     process: Process,
     files: Option<OpenFiles>,
+    idle: IdleState,
     /// See `State::id`. Once it is set, this connection cannot use another database of the same
     /// name, because SQLite would not notice that the schema differs.
     id: u64,
@@ -129,19 +135,22 @@ impl Connection {
     pub(crate) fn new(mount: Arc<Mount>, name: String) -> Connection {
         mount.users.fetch_add(1, SeqCst);
         let paths = mount.places.paths(&name);
+        let is_private = mount.places.is_private(&name);
         Connection {
             _link: mount.keep_link(&paths.database),
             paths,
+            is_private,
             options: mount.options(),
             access: Access::Write,
             is_speculative: false,
-            must_exist: name != MAIN && !mount.places.has_place(&name),
+            must_exist: is_private,
             runs_single_writes: false,
             mount,
             name,
             client: Client::default(),
             process: Process::current(),
             files: None,
+            idle: IdleState::default(),
             id: 0,
             committed: 0,
             cache: PageCache::new(),
@@ -186,6 +195,7 @@ impl Connection {
     }
 
     pub(crate) fn call(&mut self, call: Call) -> Result<Reply> {
+        self.return_to_node()?;
         self.client.call(call, self.options.timeout)
     }
 }
@@ -193,10 +203,10 @@ impl Connection {
 impl Drop for Connection {
     /// As in SQLite, the database file is complete once its last connection has closed.
     fn drop(&mut self) {
-        self.leave_parent();
+        self.become_active();
         // It would keep the node from emptying the WAL.
         self.snapshot = Snapshot::default();
-        _ = self.call(Call::Close(Empty {}));
+        _ = self.client.call(Call::Close(Empty {}), self.options.timeout);
         self.mount.close();
     }
 }

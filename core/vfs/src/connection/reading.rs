@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{ConflictCause, Error, Result};
+use quorumlite_base::error::{ConflictCause, Error, ErrorCode, Result};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::{Pages, Shape, SharedMemory};
 
@@ -70,12 +70,26 @@ impl Connection {
     /// transaction reads it again and reports any error, so only that one waits for the whole
     /// timeout.
     pub(crate) fn guess_header(&mut self, offset: u64, buffer: &mut [u8]) {
-        let timeout = self.options.timeout;
-        self.options.timeout = timeout.min(OPENING_TIME);
-        if self.peek(offset, buffer).is_err() {
+        if self.peek_briefly(offset, buffer).is_err() {
             buffer.fill(0);
         }
+    }
+
+    /// Whether another database has taken the name of a private one. Call this between transactions.
+    pub(crate) fn is_replaced(&mut self) -> bool {
+        let is_replaced = |error: Error| error.code() == ErrorCode::DatabaseReplaced;
+        self.is_private
+            && !self.has_current_files()
+            && self.peek_briefly(0, &mut []).is_err_and(is_replaced)
+    }
+
+    fn peek_briefly(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
+        let timeout = self.options.timeout;
+        self.options.timeout = timeout.min(OPENING_TIME);
+        let read = self.peek(offset, buffer);
         self.options.timeout = timeout;
+        self.become_idle();
+        read
     }
 
     /// Reads the header of the database as this node has it, outside a transaction.
@@ -86,7 +100,7 @@ impl Connection {
     }
 
     fn begin(&mut self, consistency: Consistency, locks_early: bool) -> Result<()> {
-        self.leave_parent();
+        self.become_active();
         let mut attempts = 0;
         let mut deadline = None;
         loop {
@@ -233,6 +247,7 @@ impl Connection {
         if self.snapshot.is_pinned() {
             return Ok(());
         }
+        self.become_active();
         if !self.snapshot.has_files() {
             self.open()?;
         }

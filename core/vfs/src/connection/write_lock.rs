@@ -55,6 +55,7 @@ impl Connection {
 
     /// Asks for the lock before the snapshot is taken. Returns `None` if it is busy.
     pub(super) fn lock_early(&mut self) -> Result<Option<Grant>> {
+        self.return_to_node()?;
         self.request_lock(proto::Lock { is_early: true, wait_us: 0 }, self.options.timeout)
     }
 

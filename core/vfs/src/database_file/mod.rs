@@ -222,6 +222,7 @@ impl DatabaseFile {
         self.prediction.learn(false);
         self.read_phase = ReadPhase::Idle;
         self.connection.end_read();
+        self.connection.become_idle();
         self.dirty.clear();
         if let Some(wal) = &mut self.wal {
             wal.end_read();

@@ -3,6 +3,10 @@
 
 use std::io;
 
+pub fn limit() -> Option<usize> {
+    None
+}
+
 pub fn fill_standard() -> io::Result<()> {
     Ok(())
 }

@@ -60,6 +60,10 @@ impl OpenDirectory {
     }
 }
 
+pub fn open_descriptors() -> usize {
+    0
+}
+
 pub fn count() -> u64 {
     0
 }

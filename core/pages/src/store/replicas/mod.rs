@@ -12,7 +12,9 @@ mod sync;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use quorumlite_base::budget;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 
@@ -27,11 +29,15 @@ use super::open_files::OpenFiles;
 use super::status::Status;
 use super::undo::Undo;
 use super::written_files::WrittenFiles;
+use crate::files::DATABASE_DESCRIPTORS;
 use crate::page::{Pages, Position, Shape};
 use crate::places::Places;
 use crate::proto::{Opened, State};
 use crate::reader::Reader;
 use crate::writer::Writer;
+
+/// How long a snapshot waits for descriptors.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The files of the databases on this node. It knows which are open, and which have a problem.
 pub struct Replicas {
@@ -75,7 +81,7 @@ impl Replicas {
             undo: undo.clone(),
             kept: kept.clone(),
             written: written.clone(),
-            open: OpenFiles::new(places),
+            open: OpenFiles::default(),
             failed: Mutex::default(),
         }
     }
@@ -90,6 +96,8 @@ impl Replicas {
     /// # Errors
     /// The database's problem; `Unavailable` while it is being copied or is ahead of the log.
     pub fn inspect(&self, name: &str) -> Result<Found> {
+        // A connection from another process has taken a descriptor, even if the writer is open.
+        budget::make_room(0);
         let database = self.catalog.database(name);
         let paths = self.places.paths(name);
         let mut file = database.file.lock();
@@ -155,11 +163,14 @@ impl Replicas {
     /// A snapshot of the file of `name`, and its state. `None` if the database does not exist.
     ///
     /// # Errors
-    /// As [`Replicas::inspect`].
+    /// As [`Replicas::inspect`]; `OUT_OF_RESOURCES`.
     pub fn snapshot(&self, name: &str) -> Result<Option<(Reader, State)>> {
         if !self.catalog.state(name).exists() {
             return Ok(None);
         }
+        let reserve = || budget::reserve(2 * DATABASE_DESCRIPTORS, SNAPSHOT_TIMEOUT);
+        let _reservation = self.places.is_private(name).then(reserve).transpose()?;
+        let _user = self.add_user(name);
         let id = match self.inspect(name)? {
             Found::Ready(opened) if opened.id != 0 => opened.id,
             Found::Ready(_) | Found::New => return Ok(None),
@@ -176,6 +187,12 @@ impl Replicas {
     /// # Errors
     /// The database's problem.
     pub fn verify(&self, name: &str) -> Result<()> {
+        let _user = self.add_user(name);
+        let database = self.catalog.database(name);
+        // The reader may have outlived the writer.
+        if database.file.lock().writer.is_none() {
+            self.inspect(name)?;
+        }
         let mut loan = self.lend(name)?;
         if let Some(writer) = &mut loan.writer {
             let is_damaged = !writer.find_damage()?.is_empty();

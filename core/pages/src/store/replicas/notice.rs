@@ -12,11 +12,12 @@ use quorumlite_base::host::disk::Space;
 
 use super::Replicas;
 use crate::checksum_file::{ChecksumFile, Stamp};
-use crate::files::Paths;
+use crate::files::{DATABASE_DESCRIPTORS, Paths};
 use crate::lock_file::LockFile;
 use crate::store::database::{Database, FileState, Seen};
 use crate::store::disk::stamp_at;
 use crate::store::external_change::ExternalChange;
+use crate::store::open_files::may_lock;
 use crate::store::undo::min_free;
 use crate::writer::Writer;
 
@@ -47,7 +48,7 @@ impl Replicas {
     fn can_lock(&self, name: &str) -> bool {
         // The index of its WAL takes 32 KiB.
         let has_space = |space: Space| space.free > min_free(space);
-        self.open.has_room()
+        may_lock(DATABASE_DESCRIPTORS)
             && self.places.has_place(name)
             && Space::at(&self.places.paths(name).database).is_none_or(has_space)
     }

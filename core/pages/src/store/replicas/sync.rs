@@ -3,17 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorumlite_base::budget::IDLE_TIME;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 
 use super::Replicas;
 use crate::store::database::{Database, FileState, Seen};
 use crate::store::disk::stamp_at;
+use crate::store::open_files::may_lock;
 use crate::writer::Writer;
 
-/// A database without connections is closed after this long without use. If it must stay locked
-/// against other programs, it is [sealed](Ending::Sealed) instead.
-const IDLE_TIME: Duration = Duration::from_secs(5);
 /// A database with connections is checkpointed after this long without use.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
@@ -42,16 +41,22 @@ impl Replicas {
         });
     }
 
+    /// A database without connections is closed after [`IDLE_TIME`]. If it must stay locked against
+    /// other programs, it is sealed instead.
     fn ending_if_idle(&self, database: &Database, file: &FileState) -> Ending {
+        // Each opening recovers the whole WAL, so that must not keep growing.
+        let has_new_commits = || !database.history.lock().unsynced.is_empty();
+        if file.is_evicted && file.writer.is_none() && has_new_commits() {
+            return if database.has_users() { Ending::Sealed } else { Ending::Closed };
+        }
         let is_idle = needs_closing(file)
             && !database.has_users()
             && file.used.is_none_or(|used| env::since(used) >= IDLE_TIME);
         if !is_idle {
             return Ending::Unchanged;
         }
-        let stays_locked = file.seen.is_some()
-            && self.open.may_all_stay()
-            && self.places.has_place(&database.name);
+        let stays_locked =
+            file.seen.is_some() && may_lock(0) && self.places.has_place(&database.name);
         if !stays_locked {
             Ending::Closed
         } else if file.is_sealed() {
@@ -137,7 +142,8 @@ impl Replicas {
         self.open_databases().any(|database| {
             let is_unused = !database.has_users();
             let Some(file) = database.file.try_lock() else { return true };
-            file.writer.as_ref().is_some_and(|writer| is_unused || writer.has_unmerged_frames())
+            (is_unused && needs_closing(&file))
+                || file.writer.as_deref().is_some_and(Writer::has_unmerged_frames)
         })
     }
 
@@ -153,6 +159,7 @@ impl Replicas {
             // If files were moved or removed, only the writer's descriptors still have all commits.
             self.notice_changes_if_open(&database, &mut file);
             file.writer = None;
+            file.is_evicted = false;
             file.change = None;
         }
         self.open.clear();

@@ -41,6 +41,7 @@ impl Transfers {
         call: impl FnMut(FetchRequest) -> Result<FetchResponse>,
     ) -> Result<()> {
         self.synced.note_use();
+        let _user = self.replicas.add_user(name);
         // This opens the writer. The database may well have a problem.
         let readable = match self.replicas.inspect(name) {
             Ok(Found::Ready(opened)) if opened.id != 0 => Some(opened.id),

@@ -87,6 +87,9 @@ impl Wals {
     pub fn checkpoint(&self, name: &str, truncates: bool) -> Result<bool> {
         let database = self.catalog.database(name);
         let mut file = database.file.lock();
+        if file.is_evicted && !file.is_lent {
+            self.replicas.update(&database, &mut file)?;
+        }
         let Some(writer) = &file.writer else { return Ok(true) };
         let is_due = if truncates {
             writer.wal_bytes() + writer.spare_wal_bytes() > 0

@@ -1,0 +1,117 @@
+//! What a call waits for before it gets a thread: a turn at the write lock, and descriptors.
+
+use std::time::Duration;
+
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::{Patience, Permit, Turn, database_locked};
+
+use super::options::TransactionMode;
+use super::state::State;
+use crate::options::ReadOptions;
+
+/// How long a call that has got no turn looks for another cause than the lock's holder.
+const DIAGNOSIS_TIME: Duration = Duration::from_secs(1);
+
+/// What a call will probably do. After a wrong guess, it only waits for the lock on a thread.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Intent {
+    /// It ends a transaction, or runs a session's statement that needs no lock.
+    Other,
+    /// It runs a statement within a transaction, which it begins if necessary.
+    Read,
+    /// It changes rows, or is a session's BEGIN IMMEDIATE.
+    Write,
+}
+
+impl State {
+    /// Waits until the call may have a thread. It keeps the result while it has that.
+    pub(super) async fn admit(&mut self, intent: Intent) -> Result<Option<Permit>> {
+        // The holder of the write lock must not wait for those who wait for it.
+        if self.has_lock() {
+            return Ok(None);
+        }
+        let node = self.node.clone();
+        let sql = node.sql();
+        let patience = Patience::while_moving(node.timeout(self.options.timeout));
+        let turn = if self.takes_lock(intent) { Some(self.wait_for_turn().await?) } else { None };
+        let has_descriptors = self.descriptors.is_some();
+        let admission = async {
+            let descriptors = if has_descriptors {
+                None
+            } else {
+                Some(sql.pool.admit_transaction(&sql.database, patience).await?)
+            };
+            Ok((descriptors, sql.pool.admit_call(patience).await?))
+        };
+        let (descriptors, thread) = match &turn {
+            Some(turn) => turn.while_waiting(admission).await?,
+            None => admission.await?,
+        };
+        self.descriptors = self.descriptors.take().or(descriptors);
+        self.turn = turn;
+        Ok(Some(thread))
+    }
+
+    fn takes_lock(&self, intent: Intent) -> bool {
+        // A write may be to a temporary table.
+        if self.has_token() || self.options.read_only || self.status.has_temporary {
+            return false;
+        }
+        let mode = match &self.open {
+            Some(open) => open.mode,
+            None if self.is_session() => TransactionMode::Deferred,
+            None => self.options.mode,
+        };
+        match mode {
+            _ if self.failure.is_some() => false,
+            TransactionMode::Optimistic => false,
+            TransactionMode::Deferred => intent == Intent::Write,
+            TransactionMode::Immediate => intent != Intent::Other,
+        }
+    }
+
+    async fn wait_for_turn(&mut self) -> Result<Turn> {
+        let patience = Patience::while_moving(self.lock_timeout());
+        let node = self.node.clone();
+        let sql = node.sql();
+        if let Some(turn) = sql.pool.turns.wait(&sql.database, self.open.is_some(), patience).await
+        {
+            return Ok(turn);
+        }
+        // Those who have the turns may be waiting for the other nodes.
+        let options = ReadOptions {
+            consistency: Some(Consistency::Acknowledged),
+            timeout: Some(DIAGNOSIS_TIME.min(node.timeout(self.options.timeout))),
+            ..ReadOptions::default()
+        };
+        node.catch_up(&options, 0).await?;
+        Err(database_locked())
+    }
+
+    /// How long the lock may stay with one holder before a waiter gives up.
+    fn lock_timeout(&mut self) -> Duration {
+        let timeout = self.node.timeout(self.options.timeout);
+        let chosen = self.opened().and_then(|connection| connection.busy_timeout());
+        match chosen.or(self.busy_timeout) {
+            Some(chosen) if self.options.long_running => chosen,
+            Some(chosen) => chosen.min(timeout),
+            None => timeout,
+        }
+    }
+
+    /// Lets the next transaction wait for the lock, which this one has got.
+    pub(super) fn finish_turn(&mut self) {
+        if let Some(turn) = self.turn.take() {
+            turn.finish();
+        }
+    }
+
+    /// Ends the turn of a call that has returned. Unless it `failed` to, it has got the lock.
+    pub(super) fn end_turn(&mut self, failed: Option<&Error>) {
+        match failed.map(Error::kind) {
+            Some(ErrorKind::Busy | ErrorKind::Timeout | ErrorKind::Unavailable) => self.turn = None,
+            _ => self.finish_turn(),
+        }
+    }
+}
