@@ -1,6 +1,7 @@
 // quorumlite/kysely on a cluster. Kysely's own tests run with make node-suites.
 
 import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Kysely, Migrator, sql } from "kysely";
@@ -190,3 +191,32 @@ test("concurrent statements never miss a temporary table", async (t) => {
   const rows = await db.connection().execute(() => db.selectFrom("t").selectAll().execute());
   assert.deepEqual(rows, [{ a: 1 }]);
 });
+
+test(
+  "a thousand transactions at once succeed with few threads",
+  { ...SLOW, ...(process.platform !== "linux" && { skip: "reads /proc" }) },
+  async (t) => {
+    const node = await standalone(t, { timeoutMs: 10_000 });
+    await node.executeScript(COUNTER);
+    const other = await node.createDatabase("other");
+    await other.executeScript(COUNTER);
+    const threads = () => readdirSync("/proc/self/task").length;
+    const before = threads();
+    let [most, ended] = [before, 0];
+    const increment = (db) =>
+      db.transaction().execute(async (tx) => {
+        await sql`UPDATE t SET n = n + 1`.execute(tx);
+        await sleep(20);
+        most = Math.max(most, threads());
+      });
+
+    const db = kysely(t, node);
+    const all = Promise.all(Array.from({ length: 1000 }, () => increment(db).then(() => ended++)));
+    await increment(kysely(t, other));
+    assert.ok(ended < 500, `the other database has waited for ${ended} transactions`);
+    await all;
+    assert.deepEqual((await sql`SELECT n FROM t`.execute(db)).rows, [{ n: 1001 }]);
+    // Earlier tests have left their threads, and a new process has about 20.
+    assert.ok(most - before < 30, `${most - before} more threads`);
+  },
+);

@@ -304,7 +304,7 @@ def test_idle_databases_keep_half_of_the_descriptors_at_most(site: Site) -> None
     def open_databases() -> int:
         return sum(os.path.realpath(link).endswith(".db") for link in descriptors.iterdir())
 
-    # Each has five descriptors.
-    eventually(lambda: open_databases() <= 100)
-    assert open_databases() == 100
-    eventually(lambda: len(list(site.data.glob("*.db-wal"))) == 100)
+    eventually(lambda: len(list(site.data.glob("*.db-wal"))) == open_databases())
+    assert len(list(descriptors.iterdir())) <= 500
+    # Each has five descriptors, and the node needs some itself.
+    assert open_databases() >= 85

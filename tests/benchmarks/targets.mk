@@ -89,6 +89,9 @@ python-bench-tools: python-release
 bench-python: python-bench-tools ## Measure single calls in Python
 	$(BIN)/python $(BENCHMARKS)/python_calls.py $(BENCH_FLAGS)
 
+bench-tenants: python-release ## Compare a read among 100 tenants with one among 30
+	$(BIN)/python $(BENCHMARKS)/tenants.py $(BENCH_FLAGS)
+
 bench-orm: python-bench-tools ## Compare the ORMs' CPU time with that on sqlite3
 	$(BIN)/python $(BENCHMARKS)/orm.py --dir $(TARGET) $(BENCH_FLAGS)
 

@@ -48,6 +48,7 @@ export const OPTIONS = {
     ["readLeases", "readLeases", "bool"],
     ["database", "database", "text"],
     ["failureTimeoutMs", "failureTimeout", "duration"],
+    ["maxCacheBytes", "maxCacheBytes", "bytes"],
   ],
   Backups: [
     ["url", "url", "url"],

@@ -243,6 +243,13 @@ export interface NodeOptions {
    * milliseconds.
    */
   failureTimeoutMs?: number | undefined;
+  /**
+   * The memory in bytes for the idle connections of this process, with their schemas,
+   * statements and pages. The default is 128 MiB, which is enough for several hundred
+   * databases. A database whose connection was dropped must parse its schema again at its next
+   * use.
+   */
+  maxCacheBytes?: number | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */

@@ -187,6 +187,10 @@ class Options(TypedDict, total=False):
     by default. A silent leader is replaced within this time. Raise it if pauses of the machines
     or of the network cause elections, and give every member the same value. Given in
     seconds."""
+    max_cache_bytes: int | None
+    """The memory in bytes for the idle connections of this process, with their schemas,
+    statements and pages. The default is 128 MiB, which is enough for several hundred databases.
+    A database whose connection was dropped must parse its schema again at its next use."""
 
 
 _ARGUMENTS = """
@@ -304,7 +308,11 @@ _ARGUMENTS = """
         failure_timeout: How long a member may be silent before it counts as failed: from 1 to
             10 seconds, and 2 by default. A silent leader is replaced within this time. Raise it
             if pauses of the machines or of the network cause elections, and give every member
-            the same value. Given in seconds."""
+            the same value. Given in seconds.
+        max_cache_bytes: The memory in bytes for the idle connections of this process, with
+            their schemas, statements and pages. The default is 128 MiB, which is enough for
+            several hundred databases. A database whose connection was dropped must parse its
+            schema again at its next use."""
 
 
 def expand_options(function: _F) -> _F:
@@ -358,6 +366,7 @@ def expand_options(function: _F) -> _F:
         read_leases: bool = True,
         database: str | None = None,
         failure_timeout: float | None = None,
+        max_cache_bytes: int | None = None,
     ) -> Any:
         return function(
             dir,
@@ -406,6 +415,7 @@ def expand_options(function: _F) -> _F:
             read_leases=read_leases,
             database=database,
             failure_timeout=failure_timeout,
+            max_cache_bytes=max_cache_bytes,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__

@@ -147,6 +147,12 @@ pub struct Flags {
     /// machines or of the network cause elections, and give every member the same value.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, hide_short_help = true)]
     pub failure_timeout: Option<Duration>,
+    /// The memory in bytes for the idle connections of this process, with their schemas,
+    /// statements and pages. The default is 128 MiB, which is enough for several hundred
+    /// databases. A database whose connection was dropped must parse its schema again at its
+    /// next use.
+    #[arg(long, value_name = "BYTES", hide_short_help = true)]
+    pub max_cache_bytes: Option<u64>,
 }
 
 impl Flags {
@@ -246,6 +252,9 @@ impl Flags {
         }
         if let Some(v) = self.failure_timeout {
             out = out.failure_timeout(v);
+        }
+        if let Some(v) = self.max_cache_bytes {
+            out = out.max_cache_bytes(v);
         }
         out
     }

@@ -170,6 +170,7 @@ fn serve(config: Config, count: usize) {
         match command {
             ["state"] => return status.state.to_string(),
             ["term"] => return status.term.to_string(),
+            ["purged"] => return status.purged_index.to_string(),
             ["peak"] => return peak.get().to_string(),
             ["create"] => tenants.create(),
             ["write"] => tenants.write(),
@@ -205,7 +206,8 @@ fn a_cluster_with_a_thousand_databases_needs_half_of_the_limit() {
     for command in ["create", "write", "backup"] {
         ask(&mut cluster, 0, command);
     }
-    // The log no longer has what this member lacks.
+    // The third member needs a snapshot.
+    eventually_sync("the log is purged", || (ask(&mut cluster, 0, "purged") != "0").then_some(()));
     cluster.open(2);
     for command in ["transactions", "drivers", "rows 3"] {
         client.ask(command);

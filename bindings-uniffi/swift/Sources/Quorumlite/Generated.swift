@@ -285,6 +285,11 @@ public struct Config: Sendable, Hashable {
     /// machines or of the network cause elections, and give every member the same value. Given
     /// in seconds.
     public var failureTimeout: TimeInterval?
+    /// The memory in bytes for the idle connections of this process, with their schemas,
+    /// statements and pages. The default is 128 MiB, which is enough for several hundred
+    /// databases. A database whose connection was dropped must parse its schema again at its
+    /// next use.
+    public var maxCacheBytes: UInt64?
 
     public init(
         directory: String,
@@ -332,7 +337,8 @@ public struct Config: Sendable, Hashable {
         token: String? = nil,
         readLeases: Bool = true,
         database: String? = nil,
-        failureTimeout: TimeInterval? = nil
+        failureTimeout: TimeInterval? = nil,
+        maxCacheBytes: UInt64? = nil
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -380,6 +386,7 @@ public struct Config: Sendable, Hashable {
         self.readLeases = readLeases
         self.database = database
         self.failureTimeout = failureTimeout
+        self.maxCacheBytes = maxCacheBytes
     }
 
     var native: QuorumliteFFI.Config {
@@ -429,7 +436,8 @@ public struct Config: Sendable, Hashable {
             token: token,
             readLeases: readLeases,
             database: database,
-            failureTimeout: failureTimeout
+            failureTimeout: failureTimeout,
+            maxCacheBytes: maxCacheBytes
         )
     }
 }

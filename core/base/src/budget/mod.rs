@@ -9,7 +9,7 @@
 //! - A thread that is about to use another database [reserves](reserve) the descriptors for that,
 //!   and waits if they are all in use.
 //!
-//! Applying and syncing the log never waits, so it may briefly exceed the budget.
+//! Applying and syncing the log never waits, so the budget leaves a margin for that.
 
 mod holders;
 
@@ -28,15 +28,16 @@ use crate::sync::Mutex;
 
 /// A higher limit counts as this one, because each database also needs memory mappings.
 const MAX_LIMIT: usize = 1 << 17;
-/// For the descriptors that are not counted, such as the runtime's and those of temporary files.
-const UNCOUNTED: usize = 16;
-/// What a member of a cluster needs without any database, including [`UNCOUNTED`].
+/// For the descriptors that are not counted, such as the runtime's and those of temporary files, and
+/// for the work that cannot wait.
+const MARGIN: usize = 24;
+/// What a member of a cluster needs without any database, including [`MARGIN`].
 const NODE_DESCRIPTORS: usize = 48;
 /// The databases get at least this many, however many the sockets and logs take.
 const MIN_ROOM: usize = 32;
 /// A reservation that has waited this long may exceed the budget by a quarter of the limit. Its own
 /// thread may be the one that has all those transactions open.
-const STALL_TIME: Duration = Duration::from_millis(250);
+const STALL_TIME: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The number of [`Counted`] values. A forked child inherits the descriptors along with it.
@@ -74,7 +75,7 @@ pub fn share(percent: usize) -> usize {
 fn room() -> usize {
     let limit = limit();
     let others = fork::open_descriptors().saturating_sub(OPEN.load(SeqCst));
-    (limit / 2).saturating_sub(others + UNCOUNTED).max(limit / 8).max(MIN_ROOM)
+    (limit / 2).saturating_sub(others + MARGIN).max(limit / 8).max(MIN_ROOM)
 }
 
 /// Whether `count` more descriptors fit without closing any.

@@ -20,7 +20,8 @@
 //! | `Catalog`, `Entries`, `Status` | What the log says, and whether the store still works |
 //!
 //! The locks are taken in this order: the synced index, a database's `file`, the list of open
-//! files, a database's `history`. Whoever holds a later one may only *try* to lock a `file`.
+//! files, a database's `history`. Whoever holds a later one may only *try* to lock a `file`. So may
+//! the budget, which closes idle writers whenever any file is opened.
 //!
 //! Unless stated otherwise, the methods block.
 
@@ -265,6 +266,10 @@ impl Store {
         let database = self.catalog.database(name);
         // The application may have renamed the file while it was open.
         self.replicas.notice_changes_if_open(&database, &mut database.file.lock());
+        // Many connections may close at once, and opening their writers would exceed the budget.
+        if self.places.is_private(name) && database.file.lock().is_evicted {
+            return;
+        }
         if cfg!(windows) {
             // Windows may keep the name of a file that is open.
             self.replicas.sync_and_close(&database);

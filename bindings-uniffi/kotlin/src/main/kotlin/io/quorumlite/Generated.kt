@@ -309,12 +309,19 @@ public data class Config(
      * machines or of the network cause elections, and give every member the same value.
      */
     val failureTimeout: Duration? = null,
+    /**
+     * The memory in bytes for the idle connections of this process, with their schemas,
+     * statements and pages. The default is 128 MiB, which is enough for several hundred
+     * databases. A database whose connection was dropped must parse its schema again at its
+     * next use.
+     */
+    val maxCacheBytes: Long? = null,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases, database=$database, failureTimeout=$failureTimeout)"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases, database=$database, failureTimeout=$failureTimeout, maxCacheBytes=$maxCacheBytes)"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -364,6 +371,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     readLeases = readLeases,
     database = database?.let { text(it, "database") },
     failureTimeout = failureTimeout?.let { seconds(it, "failureTimeout") },
+    maxCacheBytes = maxCacheBytes?.let { bytes(it, "maxCacheBytes") },
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */

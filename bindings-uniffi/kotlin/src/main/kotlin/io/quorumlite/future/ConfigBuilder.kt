@@ -322,4 +322,13 @@ public class ConfigBuilder(dir: String) {
      */
     public fun failureTimeout(value: Duration): ConfigBuilder =
         apply { config = config.copy(failureTimeout = value.toKotlinDuration()) }
+
+    /**
+     * The memory in bytes for the idle connections of this process, with their schemas,
+     * statements and pages. The default is 128 MiB, which is enough for several hundred
+     * databases. A database whose connection was dropped must parse its schema again at its
+     * next use.
+     */
+    public fun maxCacheBytes(value: Long): ConfigBuilder =
+        apply { config = config.copy(maxCacheBytes = value) }
 }
