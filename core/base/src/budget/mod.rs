@@ -35,8 +35,8 @@ const MARGIN: usize = 24;
 const NODE_DESCRIPTORS: usize = 48;
 /// The databases get at least this many, however many the sockets and logs take.
 const MIN_ROOM: usize = 32;
-/// A reservation that has waited this long may exceed the budget by a quarter of the limit. Its own
-/// thread may be the one that has all those transactions open.
+/// A reservation that has been the next one for this long may exceed the budget by a quarter of the
+/// limit. Its own thread may be the one that has all those transactions open.
 const STALL_TIME: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -123,7 +123,7 @@ pub fn reserve(count: usize, timeout: Duration) -> Result<Reservation> {
     let deadline = env::now() + timeout.min(env::FOREVER);
     let reservations = RESERVATIONS.get();
     let _next = reservations.next.lock();
-    let stalled_at = deadline.min(env::now() + STALL_TIME);
+    let stalled_at = env::now() + STALL_TIME;
     loop {
         let needed = reservations.descriptors.load(SeqCst) + count;
         let may_exceed = || OPEN.load(SeqCst) + needed <= room() + limit() / 4;
