@@ -105,6 +105,9 @@ bench-pages: python-bench-tools ## Compare quorumlite run with sqlite3 and Postg
 bench-processes: python-bench-tools ## Measure several processes that share a node
 	PYTHONPATH=$(BENCHMARKS)/transactions $(BIN)/python $(BENCHMARKS)/processes.py $(BENCH_FLAGS)
 
+bench-live-queries: python-bench-tools ## Measure a write beside the idle live queries of other tenants
+	$(BIN)/python $(BENCHMARKS)/live_queries.py --dir $(TARGET) $(BENCH_FLAGS)
+
 bench-load: python-bench-tools ## Measure a large load into a cluster
 	$(BIN)/python $(BENCHMARKS)/loading.py --dir $(TARGET) $(BENCH_FLAGS)
 

@@ -1,12 +1,18 @@
 //! Live queries. The test with a snapshot transfer is in `tests/storage/snapshots.rs`.
 
 use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use futures_util::{FutureExt, TryStreamExt};
 use tokio::time::timeout;
 
 use super::{TEST_TIMEOUT, close, cluster, occupy_readers};
+use crate::api::watch::find_written;
+use crate::ipc::protocol::FindWritten;
 use crate::{Config, ErrorKind, Node, Rows, Watch, params};
 
 const BRIEF: Duration = Duration::from_millis(100);
@@ -261,5 +267,36 @@ async fn a_failed_node_reports_the_cause() {
     let watch = started(&node, COUNT).await;
     node.core_for_test().consensus.apply.panic_applying().await;
     assert_eq!(watch.next(Some(TEST_TIMEOUT)).await.unwrap_err().code().as_str(), "NODE_STOPPED");
+    node.close().await.unwrap();
+}
+
+/// The live queries of a client wait in the same call of its owner.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_does_not_wake_the_live_queries_of_other_databases() {
+    #[derive(Default)]
+    struct WakeUps(AtomicUsize);
+    impl Wake for WakeUps {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, SeqCst);
+        }
+    }
+
+    let node = in_memory().await;
+    let tenant = node.create_database("tenant", None).await.unwrap();
+    tenant.execute("CREATE TABLE a(x)", ()).await.unwrap();
+    let after = Some(tenant.written_tables(None, false).await.unwrap().index);
+    let find = FindWritten { database: "tenant".into(), after, wait: true };
+    let mut written = pin!(find_written(&node.backend, find));
+    let wake_ups = Arc::<WakeUps>::default();
+    let waker = Waker::from(wake_ups.clone());
+    assert!(written.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+
+    for _ in 0..10 {
+        node.execute(INSERT, ()).await.unwrap();
+    }
+    assert_eq!(wake_ups.0.load(SeqCst), 0);
+    let index = tenant.execute(INSERT, ()).await.unwrap().index;
+    assert_ne!(wake_ups.0.load(SeqCst), 0);
+    assert_eq!(written.await.unwrap().index, index);
     node.close().await.unwrap();
 }

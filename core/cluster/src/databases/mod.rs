@@ -156,7 +156,7 @@ impl Databases {
     /// `name` that the commits after the index `after` and up to that one have written. Their names
     /// are in ASCII lower case, and may be too many. `None` means that anything may have changed.
     /// Without `after`, that is the answer. If it should `wait`, this returns only once something
-    /// has changed.
+    /// has changed, even if the node stops meanwhile.
     ///
     /// # Errors
     /// `Closed`; `Unavailable` or `Corruption` while the database cannot be read on this node.

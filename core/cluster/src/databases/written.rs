@@ -3,6 +3,8 @@
 //! From the first question about a database, the apply thread notes the numbers of its written
 //! pages. Each question maps those to tables. If nobody asks any more, the notes soon overflow and
 //! all is dropped. Their chain of versions shows any gap, as after a snapshot.
+//!
+//! A question that waits is woken only by the commits of its own database.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -77,8 +79,10 @@ impl WrittenTables {
     ) -> Result<(u64, Option<BTreeSet<String>>)> {
         let store = self.replica.store();
         let mut changes = self.replica.consensus.apply.applied();
+        let mut own_changes = self.replica.consensus.pages.watch_database(name);
         loop {
             let tracker = self.tracker(name);
+            own_changes.mark_unchanged();
             let applied = *changes.borrow_and_update();
             let mut known = tracker.known.clone().lock_owned().await;
             let state = store.state(name);
@@ -107,8 +111,12 @@ impl WrittenTables {
                 }
                 return Ok((index, tables));
             }
+            // While the file and the log differ, any entry may be the one that ends that.
+            let is_current = known.state == Some(state);
             drop(known);
-            changes.changed().await.map_err(|_| Error::closed())?;
+            let changed =
+                if is_current { own_changes.changed().await } else { changes.changed().await };
+            changed.map_err(|_| Error::closed())?;
         }
     }
 

@@ -2,6 +2,7 @@
 //! them.
 
 use std::collections::{BTreeMap, HashMap};
+use std::iter::once;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use quorumlite_pages::proto::Change;
 use quorumlite_pages::store::{self, LogIndexes, Store};
 use quorumlite_system::proto::Commits;
 use quorumlite_system::{Catalog, Entry, EntryKind, Writer};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::commit_index::CommitIndex;
 use crate::codec;
@@ -37,6 +38,8 @@ pub struct PageApplier {
     waiting: Arc<Mutex<HashMap<u64, oneshot::Sender<u64>>>>,
     /// By database.
     listeners: Arc<Mutex<BTreeMap<String, Listener>>>,
+    /// By database. See [`PageApplier::watch_database`].
+    signals: Arc<Mutex<BTreeMap<String, watch::Sender<()>>>>,
 }
 
 /// Learns whether some commits are in the log. This makes it safe to send them again: the leader
@@ -71,6 +74,7 @@ impl PageApplier {
             index,
             waiting: Arc::default(),
             listeners: Arc::default(),
+            signals: Arc::default(),
         })
     }
 
@@ -99,7 +103,19 @@ impl PageApplier {
         }
         drop(listeners);
         self.store.apply(&changed, entries.last().map_or(0, |last| last.position.index));
+        self.signal(changed.iter().flat_map(|(_, changes)| changes));
         changed
+    }
+
+    /// Wakes those who watch the databases of `changes`, which the store has.
+    fn signal<'a>(&self, changes: impl Iterator<Item = &'a Change>) {
+        let signals = self.signals.lock();
+        for change in changes.flat_map(|change| once(change).chain(change.renamed_from.as_deref()))
+        {
+            if let Some(signal) = signals.get(&change.database) {
+                signal.send_replace(());
+            }
+        }
     }
 
     /// Removes the watches of `entries`. The caller must send each its log index once that is
@@ -116,6 +132,22 @@ impl PageApplier {
         self.waiting.lock().clear();
         self.index.reset(applied.max(self.store.applied()));
         self.store.reset(catalog, applied);
+        for signal in self.signals.lock().values() {
+            signal.send_replace(());
+        }
+    }
+
+    /// Signals that the log has given the store another state of `database`. Unlike the applied
+    /// index, this does not change with the commits of other databases.
+    pub fn watch_database(&self, database: &str) -> watch::Receiver<()> {
+        let mut signals = self.signals.lock();
+        if let Some(signal) = signals.get(database) {
+            return signal.subscribe();
+        }
+        if signals.len().is_power_of_two() {
+            signals.retain(|_, signal| !signal.is_closed());
+        }
+        signals.entry(database.to_owned()).or_default().subscribe()
     }
 
     /// Starts to watch for the entry with the commits `id`.
