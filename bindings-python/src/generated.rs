@@ -142,6 +142,9 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::get(from, "failure_timeout", convert::seconds)? {
         out = out.failure_timeout(v);
     }
+    if let Some(v) = options::get(from, "start_timeout", convert::seconds)? {
+        out = out.start_timeout(v);
+    }
     Ok(out)
 }
 

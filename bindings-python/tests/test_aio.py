@@ -92,7 +92,8 @@ def test_concurrent_calls(tmp_path: Path) -> None:
 def test_the_loop_runs_while_a_call_waits(tmp_path: Path, free_port: Callable[[], int]) -> None:
     async def join(name: str, timeout: float) -> None:
         here, nobody = (f"127.0.0.1:{free_port()}" for _ in range(2))
-        await aio.open(tmp_path / name, listen=here, join=[nobody], secret="s", timeout=timeout)
+        options = {"listen": here, "join": [nobody], "secret": "s", "start_timeout": timeout}
+        await aio.open(tmp_path / name, **options)
 
     async def main() -> None:
         joining = asyncio.create_task(join("patient", HANG))

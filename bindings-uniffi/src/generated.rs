@@ -181,6 +181,7 @@ pub struct Config {
     pub read_leases: Option<bool>,
     pub database: Option<String>,
     pub failure_timeout: Option<f64>,
+    pub start_timeout: Option<f64>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -322,6 +323,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = seconds("failure_timeout", from.failure_timeout)? {
             out = out.failure_timeout(v);
+        }
+        if let Some(v) = seconds("start_timeout", from.start_timeout)? {
+            out = out.start_timeout(v);
         }
         let out = quorumlite::driver::apply_url(out)?;
         out.validate()?;

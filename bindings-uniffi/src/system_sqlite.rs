@@ -73,8 +73,10 @@ impl SystemSqlite {
                     _ => *library.get::<*const c_void>(name).map_err(missing)? as usize,
                 };
             }
-            let (name, position) = quorumlite::pages::OPTIONAL_SQLITE_FUNCTION;
-            table[position] = library.get::<*const c_void>(name).map_or(0, |found| *found as usize);
+            for (name, position) in quorumlite::pages::OPTIONAL_SQLITE_FUNCTIONS {
+                let found = library.get::<*const c_void>(name);
+                table[position] = found.map_or(0, |found| *found as usize);
+            }
             let open = *library.get::<Open>(c"sqlite3_open")?;
             let close = *library.get::<Close>(c"sqlite3_close")?;
             let mut db = null_mut();

@@ -45,8 +45,8 @@ export const ErrorCode = {
    */
   ALREADY_COMMITTED: "ALREADY_COMMITTED",
   /**
-   * No leader was elected before the deadline; a majority of the voters must be running and
-   * connected.
+   * The cluster has no leader, because a majority of the voters is not running and connected.
+   * The call had no effect. It fails at once if the outage is older than its timeout.
    */
   NO_LEADER: "NO_LEADER",
   /** This dial-out replica cannot reach a member. Nothing was sent. */

@@ -48,6 +48,7 @@ export const OPTIONS = {
     ["readLeases", "readLeases", "bool"],
     ["database", "database", "text"],
     ["failureTimeoutMs", "failureTimeout", "duration"],
+    ["startTimeoutMs", "startTimeout", "duration"],
   ],
   Backups: [
     ["url", "url", "url"],

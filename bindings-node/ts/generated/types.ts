@@ -74,8 +74,8 @@ export interface NodeOptions {
    */
   role?: Role | undefined;
   /**
-   * How long opening waits for the node to join and be ready, and the default timeout of every
-   * call. The default is 10 seconds and the maximum is one day. Given in milliseconds.
+   * The default timeout of every call. It also limits opening, unless `startTimeoutMs` applies.
+   * The default is 10 seconds and the maximum is one day. Given in milliseconds.
    */
   timeoutMs?: number | undefined;
   /** The consistency level of reads that do not specify one. Default: `session`. */
@@ -243,6 +243,12 @@ export interface NodeOptions {
    * milliseconds.
    */
   failureTimeoutMs?: number | undefined;
+  /**
+   * How long the first start of a member waits for its `peers`, or until it has joined the
+   * cluster at `join`. The default is 60 seconds and the maximum is one day. Given in
+   * milliseconds.
+   */
+  startTimeoutMs?: number | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */

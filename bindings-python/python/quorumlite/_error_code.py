@@ -41,8 +41,8 @@ class ErrorCode:
     """A transaction with this idempotency key has already committed, at the log index in the
     message. This attempt changed nothing."""
     NO_LEADER: Final = "NO_LEADER"
-    """No leader was elected before the deadline; a majority of the voters must be running and
-    connected."""
+    """The cluster has no leader, because a majority of the voters is not running and connected.
+    The call had no effect. It fails at once if the outage is older than its timeout."""
     OFFLINE: Final = "OFFLINE"
     """This dial-out replica cannot reach a member. Nothing was sent."""
     LEADER_CHANGED: Final = "LEADER_CHANGED"

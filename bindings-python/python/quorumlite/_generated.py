@@ -72,8 +72,8 @@ class Options(TypedDict, total=False):
     """Whether the node is a voter, or a learner that keeps a replica without voting. A learner
     with ``join`` and without ``listen`` is a dial-out replica, which accepts no connections."""
     timeout: float | None
-    """How long opening waits for the node to join and be ready, and the default timeout of
-    every call. The default is 10 seconds and the maximum is one day. Given in seconds."""
+    """The default timeout of every call. It also limits opening, unless ``start_timeout``
+    applies. The default is 10 seconds and the maximum is one day. Given in seconds."""
     consistency: Consistency
     """The consistency level of reads that do not specify one."""
     max_log_bytes: int | None
@@ -187,6 +187,10 @@ class Options(TypedDict, total=False):
     by default. A silent leader is replaced within this time. Raise it if pauses of the machines
     or of the network cause elections, and give every member the same value. Given in
     seconds."""
+    start_timeout: float | None
+    """How long the first start of a member waits for its ``peers``, or until it has joined the
+    cluster at ``join``. The default is 60 seconds and the maximum is one day. Given in
+    seconds."""
 
 
 _ARGUMENTS = """
@@ -216,9 +220,9 @@ _ARGUMENTS = """
         role: Whether the node is a voter, or a learner that keeps a replica without voting. A
             learner with ``join`` and without ``listen`` is a dial-out replica, which accepts no
             connections.
-        timeout: How long opening waits for the node to join and be ready, and the default
-            timeout of every call. The default is 10 seconds and the maximum is one day. Given
-            in seconds.
+        timeout: The default timeout of every call. It also limits opening, unless
+            ``start_timeout`` applies. The default is 10 seconds and the maximum is one day.
+            Given in seconds.
         consistency: The consistency level of reads that do not specify one.
         max_log_bytes: The size in bytes that the Raft log may reach before its applied and
             durable entries are purged. The default is 32 MiB and the minimum is 1 MiB. At most
@@ -304,7 +308,10 @@ _ARGUMENTS = """
         failure_timeout: How long a member may be silent before it counts as failed: from 1 to
             10 seconds, and 2 by default. A silent leader is replaced within this time. Raise it
             if pauses of the machines or of the network cause elections, and give every member
-            the same value. Given in seconds."""
+            the same value. Given in seconds.
+        start_timeout: How long the first start of a member waits for its ``peers``, or until it
+            has joined the cluster at ``join``. The default is 60 seconds and the maximum is one
+            day. Given in seconds."""
 
 
 def expand_options(function: _F) -> _F:
@@ -358,6 +365,7 @@ def expand_options(function: _F) -> _F:
         read_leases: bool = True,
         database: str | None = None,
         failure_timeout: float | None = None,
+        start_timeout: float | None = None,
     ) -> Any:
         return function(
             dir,
@@ -406,6 +414,7 @@ def expand_options(function: _F) -> _F:
             read_leases=read_leases,
             database=database,
             failure_timeout=failure_timeout,
+            start_timeout=start_timeout,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__

@@ -98,8 +98,6 @@ def connect(database: Database, *, iter_chunk_size: int = 64, **options: Any) ->
     Raises:
         ImportError: The package aiosqlite is not installed.
     """
-    import aiosqlite
+    from . import _aiosqlite, dbapi2
 
-    from . import dbapi2
-
-    return aiosqlite.Connection(partial(dbapi2.connect, database, **options), iter_chunk_size)
+    return _aiosqlite.Connection(partial(dbapi2.connect, database, **options), iter_chunk_size)

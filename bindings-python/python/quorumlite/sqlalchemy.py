@@ -97,3 +97,9 @@ class AsyncDialect(Dialect, SQLiteDialect_aiosqlite):
         import aiosqlite  # noqa: F401  # Its absence would show as a missing attribute.
 
         return AsyncAdapt_aiosqlite_dbapi(aio, dbapi2)
+
+    def connect(self, *arguments: Any, **options: Any) -> Any:
+        """Connect. SQLAlchemy discards a connection whose call is cancelled, and waits for that."""
+        connection: Any = super().connect(*arguments, **options)
+        connection.driver_connection.interrupts_at_once = True
+        return connection

@@ -147,6 +147,10 @@ pub struct Flags {
     /// machines or of the network cause elections, and give every member the same value.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, hide_short_help = true)]
     pub failure_timeout: Option<Duration>,
+    /// How long the first start of a member waits for its `peers`, or until it has joined the
+    /// cluster at `join`. The default is 60 seconds and the maximum is one day.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, hide_short_help = true)]
+    pub start_timeout: Option<Duration>,
 }
 
 impl Flags {
@@ -246,6 +250,9 @@ impl Flags {
         }
         if let Some(v) = self.failure_timeout {
             out = out.failure_timeout(v);
+        }
+        if let Some(v) = self.start_timeout {
+            out = out.start_timeout(v);
         }
         out
     }

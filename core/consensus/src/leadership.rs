@@ -52,6 +52,9 @@ pub struct Leadership {
     pub(crate) unfit: Mutex<BTreeMap<NodeId, &'static str>>,
     /// The time of the last [`Leadership::resign`].
     pub(crate) resigned: watch::Sender<Option<Instant>>,
+    /// The last term in which this node was found to lead before any follower had answered, and
+    /// when that first was.
+    pub(crate) elected: Mutex<Option<(u64, Instant)>>,
     /// Only on a dial-out replica: the leader and term that its member has reported.
     pub(crate) reported: Option<Mutex<Option<(String, u64)>>>,
 }
@@ -123,21 +126,45 @@ impl Leadership {
         } else if self.client.is_suspended() {
             false
         } else {
-            // A leader that is cut off together with this node keeps sending heartbeats.
-            self.since_contact().is_some_and(|since_contact| {
-                let since_quorum = since_contact.saturating_add(self.service.leader_quorum_age());
-                since_quorum < self.raft.timing.leader_timeout()
-            })
+            self.since_leaders_majority().is_some_and(|age| age < self.raft.timing.leader_timeout())
         };
         is_alive.then(|| (id.as_str().to_owned(), address))
     }
 
     /// Whether a majority follows this node, which leads, or has just elected it.
     fn has_majority(&self) -> bool {
+        self.since_own_majority() < self.raft.timing.leader_timeout()
+    }
+
+    /// How long ago a majority last followed a leader, as far as this node knows. `None` if it has
+    /// heard from no leader, or has forgotten the last one.
+    pub fn since_majority(&self) -> Option<Duration> {
+        if self.is_leader() {
+            Some(self.since_own_majority())
+        } else {
+            self.since_leaders_majority()
+        }
+    }
+
+    fn since_own_majority(&self) -> Duration {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        metrics.last_quorum_acked.is_none_or(|at| at.elapsed() < self.raft.timing.leader_timeout())
-            || metrics.membership_config.voter_ids().eq([self.raft.node_id.clone()])
+        if metrics.membership_config.voter_ids().eq([self.raft.node_id.clone()]) {
+            return Duration::ZERO;
+        }
+        if let Some(acknowledged) = metrics.last_quorum_acked {
+            return acknowledged.elapsed();
+        }
+        // The voters may have stopped right after the election, and then never answer.
+        let mut elected = self.elected.lock();
+        elected.take_if(|(term, _)| *term != metrics.current_term);
+        let (_, time) = elected.get_or_insert_with(|| (metrics.current_term, env::now()));
+        env::since(*time)
+    }
+
+    /// A leader that is cut off together with this node keeps sending heartbeats.
+    fn since_leaders_majority(&self) -> Option<Duration> {
+        Some(self.since_contact()?.saturating_add(self.service.leader_quorum_age()))
     }
 
     /// The time since the last message from a leader.

@@ -69,6 +69,12 @@ impl Timing {
         self.failure_timeout
     }
 
+    /// An outage may still be a failover for this long after the last heartbeat: 3 s. That allows
+    /// for two more elections if the first has a split vote.
+    pub fn failover_time(self) -> Duration {
+        self.at_least(Duration::from_secs(3))
+    }
+
     /// An election that follows the last leader's message so soon was not caused by a timeout.
     pub fn handover_time(self) -> Duration {
         self.scaled(Duration::from_secs(1))
@@ -197,6 +203,7 @@ mod tests {
             assert!(timing.heartbeat() < shortest, "{timing:?}");
             assert!(timing.handover_time() < longest + shortest, "{timing:?}");
             assert!(2 * longest < timing.leader_timeout(), "{timing:?}");
+            assert!(timing.leader_timeout() + longest < timing.failover_time(), "{timing:?}");
             assert!(2 * longest < timing.paused_election_delay(), "{timing:?}");
             assert!(timing.heartbeat() + timing.heartbeat_timeout() < longest + shortest);
             assert!(timing.leader_timeout() < timing.lock_holder_timeout(), "{timing:?}");

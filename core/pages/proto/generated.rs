@@ -324,6 +324,9 @@ pub struct Reply {
     /// The connection should wait, and repeat `rewind_wal` before it writes.
     #[prost(bool, tag = "8")]
     pub must_pause: bool,
+    /// Set if the lock is busy during an outage. It is the error if the connection gives up.
+    #[prost(message, optional, tag = "9")]
+    pub outage: ::core::option::Option<::quorumlite_base::error::WireError>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Opened {

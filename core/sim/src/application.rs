@@ -129,6 +129,7 @@ fn config(machine: usize) -> Config {
     let mut config = Config::new(running(machine, |running| running.dir.clone()))
         .node_id(name(machine))
         .socket(false)
+        .start_timeout(Duration::from_secs(10))
         .pretended_feature_versions(build)
         .max_log_bytes(MAX_LOG_BYTES)
         .check_interval(Duration::from_secs(4));

@@ -49,6 +49,16 @@ struct CallLimits {
     next_poll: Option<Instant>,
 }
 
+impl CallLimits {
+    fn cancellation(&mut self, now: Instant) -> Option<Error> {
+        if self.next_poll.is_some_and(|at| at <= now) {
+            self.next_poll = Some(now + POLL_INTERVAL);
+            self.cancel.run_check();
+        }
+        self.cancel.reason()
+    }
+}
+
 impl Hooks {
     /// # Safety
     /// `db` must be an open connection, and `self` must not move while that is used.
@@ -108,15 +118,19 @@ impl Hooks {
         Ok(())
     }
 
+    /// Whether the running call is cancelled. It then fails for that reason.
+    pub(crate) fn is_cancelled(&self) -> bool {
+        let reason = self.call.borrow_mut().as_mut().and_then(|call| call.cancellation(env::now()));
+        let Some(reason) = reason else { return false };
+        self.failure.replace(Some(reason));
+        true
+    }
+
     fn should_stop(&self) -> bool {
         let mut call = self.call.borrow_mut();
         let Some(call) = &mut *call else { return false };
         let now = env::now();
-        if call.next_poll.is_some_and(|at| at <= now) {
-            call.next_poll = Some(now + POLL_INTERVAL);
-            call.cancel.run_check();
-        }
-        let reason = match call.cancel.reason() {
+        let reason = match call.cancellation(now) {
             Some(reason) => reason,
             None if now >= call.deadline => timed_out(),
             None => return false,

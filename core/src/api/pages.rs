@@ -12,7 +12,7 @@ pub use quorumlite_pages::proto::{Runner, Supervise};
 pub use quorumlite_pages::store::{FILES_TARGET, copies_folder, original_path};
 pub use quorumlite_pages::{FOLDER, MAIN, Places, markers, names, resolve};
 pub use quorumlite_vfs::{
-    Mount, NAME as VFS_NAME, OPTIONAL_SQLITE_FUNCTION, Options, SQLITE_FUNCTIONS,
+    Mount, NAME as VFS_NAME, OPTIONAL_SQLITE_FUNCTIONS, Options, SQLITE_FUNCTIONS,
     SQLITE_IOERR_COMMIT_UNKNOWN, Supervision, register_bundled, register_in,
 };
 

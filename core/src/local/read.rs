@@ -70,8 +70,10 @@ impl LocalNode {
         let sees_other_nodes =
             matches!(level, Consistency::Acknowledged | Consistency::Linearizable);
         if sees_other_nodes && self.is_current(level, None) != Some(true) {
+            core.reads.check_majority(level, deadline)?;
             index = index.max(core.reads.shared_read_index(level, deadline).await?);
         }
+        core.replica.check_can_reach(index, deadline)?;
         // A follower may finish a large commit well after the leader has acknowledged it. At
         // `Acknowledged` that time counts only against a timeout that the caller gave.
         if level == Consistency::Acknowledged && options.timeout.is_none() {

@@ -288,7 +288,7 @@ async fn a_node_joins_through_the_srv_records_of_a_service() {
     assert!(greeted.iter().any(|(address, hello)| *address == first && hello.is_ok()));
 
     let unknown = Config::new(dir.path().join("n3")).listen(free_address()).secret(SECRET);
-    let unknown = unknown.join(["_other._tcp.example.com"]).timeout(Duration::from_secs(2));
+    let unknown = unknown.join(["_other._tcp.example.com"]).start_timeout(Duration::from_secs(2));
     let error = Node::open(unknown.clone()).await.unwrap_err();
     assert_eq!(error.code().as_str(), "JOIN_FAILED");
     assert!(error.message().contains("no SRV records"), "{error}");

@@ -12,6 +12,7 @@ mod locks;
 mod members;
 mod migrations;
 mod observability;
+mod outages;
 mod outbox;
 mod pending_commits;
 mod queued_writes;

@@ -12,7 +12,8 @@ use crate::support::{
 };
 
 fn config(dir: &Path, id: &str, address: &str, join: &[&str]) -> Config {
-    member(dir, id, address, join).timeout(Duration::from_secs(3))
+    let timeout = Duration::from_secs(3);
+    member(dir, id, address, join).timeout(timeout).start_timeout(timeout)
 }
 
 /// Three members. The first bootstraps the cluster.

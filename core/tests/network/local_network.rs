@@ -38,7 +38,7 @@ async fn a_node_that_discovers_no_members_does_not_bootstrap() {
     let dir = tempfile::tempdir().expect("a directory");
     let others = Node::open(config(dir.path(), "x1", "unrelated")).await.expect("it opens");
     let alone = config(dir.path(), "n1", "nobody else").join([LOCAL]);
-    let alone = alone.timeout(Duration::from_secs(4));
+    let alone = alone.start_timeout(Duration::from_secs(4));
     let error = Node::open(alone).await.expect_err("nobody is there");
     assert_eq!(
         (error.kind(), error.code().as_str()),

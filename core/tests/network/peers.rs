@@ -60,7 +60,7 @@ async fn bootstrap_waits_for_all_peers() {
     let dir = tempfile::tempdir().expect("a directory");
     let peers: Vec<_> = (0..3).map(|_| free_address()).collect();
     let early = [0, 1].map(|i| {
-        let config = config(dir.path(), i, &peers).timeout(Duration::from_secs(2));
+        let config = config(dir.path(), i, &peers).start_timeout(Duration::from_secs(2));
         Node::open(config)
     });
     for refused in futures_util::future::join_all(early).await {
@@ -113,8 +113,8 @@ async fn a_peer_that_lost_its_generated_id_replaces_the_voter_at_its_address() {
 async fn different_peer_lists_do_not_bootstrap() {
     let dir = tempfile::tempdir().expect("a directory");
     let peers: Vec<_> = (0..3).map(|_| free_address()).collect();
-    let two = config(dir.path(), 0, &peers[..2]).timeout(Duration::from_secs(2));
-    let three = [1, 2].map(|i| config(dir.path(), i, &peers).timeout(Duration::from_secs(2)));
+    let two = config(dir.path(), 0, &peers[..2]).start_timeout(Duration::from_secs(2));
+    let three = [1, 2].map(|i| config(dir.path(), i, &peers).start_timeout(Duration::from_secs(2)));
     let opening = std::iter::once(two).chain(three).map(Node::open);
     for refused in futures_util::future::join_all(opening).await {
         let error = refused.expect_err("the lists differ");

@@ -201,7 +201,7 @@ async fn a_foreign_service_at_the_join_address_is_reported_in_time() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let silent_address = silent.local_addr().unwrap().to_string();
     let config = member(dir.path(), "n1", &free_address(), &[&silent_address])
-        .timeout(Duration::from_secs(3));
+        .start_timeout(Duration::from_secs(3));
     let e = Node::open(config).await.unwrap_err();
     assert_eq!((e.kind(), e.code().as_str()), (ErrorKind::Unavailable, "JOIN_FAILED"), "{e:?}");
     assert!(e.message().contains(&silent_address), "{e}");

@@ -151,7 +151,7 @@ async fn a_node_that_never_joined_counts_as_empty() {
     let from = file(dir.path(), "old.db", "", CONTENT);
     let joins = member(dir.path(), "n1", &free_address(), &[&free_address()]);
     let data = joins.dir().to_path_buf();
-    let joins = joins.timeout(std::time::Duration::from_millis(300));
+    let joins = joins.start_timeout(std::time::Duration::from_millis(300));
     assert_eq!(Node::open(joins).await.unwrap_err().code().as_str(), "JOIN_FAILED");
     let imports = || member(dir.path(), "n1", &free_address(), &[]).import_file(&from);
     let error = Node::open(imports()).await.unwrap_err();

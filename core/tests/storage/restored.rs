@@ -127,7 +127,7 @@ async fn an_unfinished_join_does_not_bootstrap_a_second_cluster() {
     second.close().await.unwrap();
     // One voter of two can report the cluster ID, but cannot admit a node.
     let time_limit = Duration::from_secs(3);
-    let joining = member(dir.path(), "n3", &c, &[&a]).timeout(time_limit);
+    let joining = member(dir.path(), "n3", &c, &[&a]).start_timeout(time_limit);
     Node::open(joining).await.expect_err("nobody can let it in");
     let alone = member(dir.path(), "n3", &c, &[]).timeout(time_limit);
     for _ in 0..2 {

@@ -21,12 +21,15 @@ pub(crate) const MIN_VERSION: c_int = 3_032_000;
 
 /// The functions of SQLite that the VFS calls, with their positions in `sqlite3_api_routines`. New
 /// versions only append to that table, which `sqlite3ext.h` defines.
-pub const SQLITE_FUNCTIONS: [(&str, usize); 23] = [
+pub const SQLITE_FUNCTIONS: [(&str, usize); 27] = [
+    ("sqlite3_close", 16),
     ("sqlite3_declare_vtab", 50),
     ("sqlite3_get_autocommit", 60),
+    ("sqlite3_interrupt", 64),
     ("sqlite3_last_insert_rowid", 65),
     ("sqlite3_libversion_number", 67),
     ("sqlite3_malloc", 68),
+    ("sqlite3_open", 70),
     ("sqlite3_result_error", 80),
     ("sqlite3_result_int", 82),
     ("sqlite3_result_text", 85),
@@ -44,12 +47,15 @@ pub const SQLITE_FUNCTIONS: [(&str, usize); 23] = [
     ("sqlite3_stmt_readonly", 185),
     ("sqlite3_uri_boolean", 187),
     ("sqlite3_auto_extension", 192),
+    ("sqlite3_msize", 198),
     ("sqlite3_database_file_object", 251),
 ];
 
-/// A function that only newer versions have, with its position in `sqlite3_api_routines`.
-pub const OPTIONAL_SQLITE_FUNCTION: (&str, usize) = ("sqlite3_db_name", 264);
-const OPTIONAL_FUNCTION_VERSION: c_int = 3_039_000;
+/// The functions that only newer versions have, with their positions in `sqlite3_api_routines`.
+pub const OPTIONAL_SQLITE_FUNCTIONS: [(&str, usize); 2] =
+    [("sqlite3_db_name", 264), ("sqlite3_is_interrupted", 266)];
+const DB_NAME_VERSION: c_int = 3_039_000;
+const IS_INTERRUPTED_VERSION: c_int = 3_041_000;
 
 /// A copy of the entries of `sqlite3_api_routines` that this crate uses.
 #[derive(Clone, Copy)]
@@ -94,6 +100,11 @@ pub(crate) struct Api {
     pub(crate) uri_boolean: unsafe extern "C" fn(*const c_char, *const c_char, c_int) -> c_int,
     pub(crate) database_file_object: unsafe extern "C" fn(*const c_char) -> *mut sqlite3_file,
     db_name: Option<unsafe extern "C" fn(*mut sqlite3, c_int) -> *const c_char>,
+    pub(crate) open: unsafe extern "C" fn(*const c_char, *mut *mut sqlite3) -> c_int,
+    pub(crate) close: unsafe extern "C" fn(*mut sqlite3) -> c_int,
+    pub(crate) msize: unsafe extern "C" fn(*mut c_void) -> u64,
+    pub(crate) interrupt: unsafe extern "C" fn(*mut sqlite3),
+    pub(crate) is_interrupted: Option<unsafe extern "C" fn(*mut sqlite3) -> c_int>,
 }
 
 /// A statement that has started and not finished.
@@ -112,7 +123,7 @@ impl Api {
     /// `table` must be the `sqlite3_api_routines` that SQLite has passed to an extension.
     pub(crate) unsafe fn from_table(table: *const *const c_void) -> Option<Api> {
         unsafe fn entry<F>(table: *const *const c_void, name: &str) -> Option<F> {
-            let mut all = SQLITE_FUNCTIONS.into_iter().chain([OPTIONAL_SQLITE_FUNCTION]);
+            let mut all = SQLITE_FUNCTIONS.into_iter().chain(OPTIONAL_SQLITE_FUNCTIONS);
             let (_, position) = all.find(|(known, _)| *known == name)?;
             // SAFETY: the table has a pointer to a function of the type `F` there, or null.
             unsafe { table.add(position).cast::<Option<F>>().read() }
@@ -123,9 +134,17 @@ impl Api {
             let version: unsafe extern "C" fn() -> c_int =
                 entry(table, "sqlite3_libversion_number")?;
             (version() >= MIN_VERSION).then_some(())?;
-            let has_db_name = version() >= OPTIONAL_FUNCTION_VERSION;
+            let has_db_name = version() >= DB_NAME_VERSION;
+            let has_is_interrupted = version() >= IS_INTERRUPTED_VERSION;
             Some(Api {
-                db_name: if has_db_name { entry(table, "sqlite3_db_name") } else { None },
+                db_name: has_db_name.then(|| entry(table, "sqlite3_db_name")).flatten(),
+                is_interrupted: has_is_interrupted
+                    .then(|| entry(table, "sqlite3_is_interrupted"))
+                    .flatten(),
+                open: entry(table, "sqlite3_open")?,
+                close: entry(table, "sqlite3_close")?,
+                msize: entry(table, "sqlite3_msize")?,
+                interrupt: entry(table, "sqlite3_interrupt")?,
                 get_autocommit: entry(table, "sqlite3_get_autocommit")?,
                 malloc: entry(table, "sqlite3_malloc")?,
                 declare_vtab: entry(table, "sqlite3_declare_vtab")?,

@@ -1,5 +1,6 @@
 //! [`Client`]: makes the requests of one connection, and outlives the node's process.
 
+use std::cell::Cell;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -8,9 +9,13 @@ use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Reply, Request};
 
+use crate::interrupt::{Interruption, interrupted};
 use crate::link::Link;
 
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// A commit cannot be interrupted sooner. Most take far less, and an interruption leaves the
+/// outcome unknown.
+const COMMIT_GRACE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Client {
@@ -48,12 +53,22 @@ impl Client {
 
     /// Sends a request that has no reply.
     pub(crate) fn notify(&mut self, call: Call) {
-        _ = self.send(call, Duration::ZERO);
+        _ = self.send(call, Duration::ZERO, &|| false);
     }
 
     /// Sends a request, in which the node may wait `timeout` for other nodes, and returns its
     /// reply.
     pub(crate) fn call(&mut self, call: Call, timeout: Duration) -> Result<Reply> {
+        self.call_unless(call, timeout, None)
+    }
+
+    /// As [`Client::call`]. An `interruption` ends the link, and so releases the write lock.
+    pub(crate) fn call_unless(
+        &mut self,
+        call: Call,
+        timeout: Duration,
+        interruption: Option<&Interruption>,
+    ) -> Result<Reply> {
         if self.never_blocks {
             return Err(Error::of_kind(
                 ErrorKind::Busy,
@@ -62,19 +77,43 @@ impl Client {
             ));
         }
         let effect = effect_of(&call);
-        let reply = self.send(call, timeout)?.receive().map_err(|cause| {
+        let interruption = interruption.zip(grace_time(&call).map(|grace| env::now() + grace));
+        let has_stopped = Cell::new(false);
+        let should_stop = || {
+            let due = interruption.filter(|(_, earliest)| env::now() >= *earliest);
+            has_stopped.set(due.is_some_and(|(is_interrupted, _)| is_interrupted()));
+            has_stopped.get()
+        };
+        let reply = self.send(call, timeout, &should_stop)?.receive(&should_stop);
+        let reply = reply.map_err(|cause| {
             self.link = None;
-            node_gone(cause, effect)
+            if has_stopped.get() { interrupted(effect) } else { node_gone(cause, effect) }
         })?;
         reply.failure.clone().map_or(Ok(reply), |failure| Err(failure.into()))
     }
 
-    fn send(&mut self, call: Call, timeout: Duration) -> Result<&mut Box<dyn Link>> {
+    fn send(
+        &mut self,
+        call: Call,
+        timeout: Duration,
+        should_stop: &dyn Fn() -> bool,
+    ) -> Result<&mut Box<dyn Link>> {
         let lost = || node_gone(io::Error::other("the connection was lost"), Effect::None);
         let mut link = self.link.take().ok_or_else(lost)?;
         let request = Request { timeout_ms: timeout.as_millis() as u64, call: Some(call) };
-        link.send(request).map_err(|cause| node_gone(cause, Effect::None))?;
+        link.send(request, should_stop).map_err(|cause| node_gone(cause, Effect::None))?;
         Ok(self.link.insert(link))
+    }
+}
+
+/// How long `call` must have waited before it can be interrupted, if it can be at all.
+fn grace_time(call: &Call) -> Option<Duration> {
+    match call {
+        Call::Open(_) | Call::Refresh(_) | Call::Reach(_) | Call::Lock(_) => Some(Duration::ZERO),
+        // The active instance of `quorumlite run` must not continue after a commit that may be
+        // lost, because some drivers ignore the result.
+        Call::Commit(commit) if commit.fence.is_none() => Some(COMMIT_GRACE_TIME),
+        _ => None,
     }
 }
 

@@ -44,6 +44,8 @@ pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
     let code = match error.code() {
         _ if error.effect() == Effect::Unknown => SQLITE_IOERR_COMMIT_UNKNOWN,
         ErrorCode::SQLITE_NOTADB => return ffi::SQLITE_NOTADB,
+        // The caller knows the reason.
+        ErrorCode::Cancelled => return ffi::SQLITE_INTERRUPT,
         ErrorCode::SQLITE_FULL => ffi::SQLITE_FULL,
         ErrorCode::CorruptionPages => ffi::SQLITE_IOERR_DATA,
         _ => otherwise,

@@ -28,6 +28,7 @@ mod errors;
 mod extension;
 mod functions;
 mod header;
+mod interrupt;
 mod link;
 mod methods;
 mod mount;
@@ -48,10 +49,11 @@ mod vfs;
 #[cfg(test)]
 mod tests;
 
-pub use api::{OPTIONAL_SQLITE_FUNCTION, SQLITE_FUNCTIONS};
+pub use api::{OPTIONAL_SQLITE_FUNCTIONS, SQLITE_FUNCTIONS};
 pub use conditions::{CONDITIONS_TABLE, condition_statement};
 pub use errors::{SQLITE_IOERR_COMMIT_UNKNOWN, capture_error};
 pub use extension::{register_at_start, register_bundled, register_in};
+pub use interrupt::Interruption;
 pub use link::{Connector, Link};
 pub use mount::{DIRECTORY_VARIABLE, Mount, Options};
 pub use native::Native;

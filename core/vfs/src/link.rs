@@ -13,16 +13,19 @@ use quorumlite_pages::proto::{Empty, MAX_FRAME_BYTES, Reply, Request, SOCKET};
 
 /// Carries requests to the node, and its replies back. When it is dropped, the node releases all
 /// that the connection held.
+///
+/// While a method waits for the reply, it calls `should_stop` about ten times a second. If that
+/// returns true, the reply never comes, and the link must be dropped.
 pub trait Link: Send {
     /// # Errors
     /// The node is gone or suspended (`TimedOut`), and has not received `request`.
-    fn send(&mut self, request: Request) -> io::Result<()>;
+    fn send(&mut self, request: Request, should_stop: &dyn Fn() -> bool) -> io::Result<()>;
 
     /// Waits for the next reply.
     ///
     /// # Errors
     /// The node is gone or suspended (`TimedOut`).
-    fn receive(&mut self) -> io::Result<Reply>;
+    fn receive(&mut self, should_stop: &dyn Fn() -> bool) -> io::Result<Reply>;
 
     /// Whether the node runs in the process of the connection.
     fn is_in_process(&self) -> bool {
@@ -75,13 +78,20 @@ impl Socket {
     /// Repeats a read or write until it makes progress. The node enforces timeouts, and may exceed
     /// them to apply a large commit, so this gives up only if the node does not run, as when its
     /// process is suspended.
-    fn wait_for<T>(&mut self, mut step: impl FnMut(&mut Self) -> io::Result<T>) -> io::Result<T> {
+    fn wait_for<T>(
+        &mut self,
+        should_stop: &dyn Fn() -> bool,
+        mut step: impl FnMut(&mut Self) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut silence = Duration::ZERO;
         while silence < self.timeout + GRACE_TIME {
             let start = env::now();
             match step(self) {
                 Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
                 result => return result,
+            }
+            if should_stop() {
+                return Err(ErrorKind::Interrupted.into());
             }
             // The time during which this process was suspended itself does not count.
             silence += env::since(start).min(BLOCKING_TIME);
@@ -94,24 +104,26 @@ impl Socket {
 }
 
 impl Link for Socket {
-    fn send(&mut self, request: Request) -> io::Result<()> {
+    fn send(&mut self, request: Request, _: &dyn Fn() -> bool) -> io::Result<()> {
         if request.timeout_ms > 0 {
             self.timeout = Duration::from_millis(request.timeout_ms);
         }
         let frame = frame(&request);
         let mut sent = 0;
         while sent < frame.len() {
-            sent += self.wait_for(|socket| socket.stream.write(&frame[sent..]))?;
+            sent += self.wait_for(&|| false, |socket| socket.stream.write(&frame[sent..]))?;
         }
         Ok(())
     }
 
-    fn receive(&mut self) -> io::Result<Reply> {
+    fn receive(&mut self, should_stop: &dyn Fn() -> bool) -> io::Result<Reply> {
         loop {
             if let Some(reply) = self.reader.decode()? {
                 return Ok(reply);
             }
-            self.wait_for(|socket| socket.reader.fill(|buffer| socket.stream.read(buffer)))?;
+            self.wait_for(should_stop, |socket| {
+                socket.reader.fill(|buffer| socket.stream.read(buffer))
+            })?;
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::api::{Api, FileControl};
 use crate::connection::Connection;
 use crate::database_file::{Caller, DatabaseFile, Status};
 use crate::errors::report;
+use crate::interrupt;
 use crate::prediction::Prediction;
 use crate::spool::Spool;
 
@@ -319,7 +320,11 @@ unsafe extern "C" fn file_control(
             ffi::SQLITE_FCNTL_MMAP_SIZE => *argument.cast::<sqlite3_int64>() = 0,
             // Drivers set these, and fail if that does.
             ffi::SQLITE_FCNTL_PERSIST_WAL | ffi::SQLITE_FCNTL_CHUNK_SIZE => {}
-            ffi::SQLITE_FCNTL_PDB => sqlite.db = argument.cast(),
+            ffi::SQLITE_FCNTL_PDB => {
+                sqlite.db = argument.cast();
+                database.connection.interruption =
+                    Some(interrupt::by_application(sqlite.api, sqlite.db));
+            }
             ffi::SQLITE_FCNTL_BUSYHANDLER => {
                 let handler = argument.cast::<Option<_>>().read();
                 sqlite.busy_handler =

@@ -7,6 +7,7 @@ use quorumlite_pages::proto::request::Call;
 use rusqlite::ffi::{self, sqlite3};
 
 use crate::connection::{Connection, Pinning};
+use crate::interrupt::Interruption;
 use crate::methods::Handle;
 use crate::mount::Options;
 
@@ -40,6 +41,11 @@ impl Native {
     /// The options of later transactions.
     pub fn options(&mut self) -> &mut Options {
         &mut self.connection().options
+    }
+
+    /// Replaces `sqlite3_interrupt` as the reason to stop waiting for the node.
+    pub fn set_interruption(&mut self, interruption: Interruption) {
+        self.connection().interruption = Some(interruption);
     }
 
     /// Whether transactions write without the lock. Their commits then only appear to succeed.

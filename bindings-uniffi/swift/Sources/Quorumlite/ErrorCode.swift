@@ -35,8 +35,9 @@ public enum ErrorCode {
     /// A transaction with this idempotency key has already committed, at the log index in the
     /// message. This attempt changed nothing.
     public static let `alreadyCommitted` = "ALREADY_COMMITTED"
-    /// No leader was elected before the deadline; a majority of the voters must be running and
-    /// connected.
+    /// The cluster has no leader, because a majority of the voters is not running and
+    /// connected. The call had no effect. It fails at once if the outage is older than its
+    /// timeout.
     public static let `noLeader` = "NO_LEADER"
     /// This dial-out replica cannot reach a member. Nothing was sent.
     public static let `offline` = "OFFLINE"

@@ -170,8 +170,8 @@ public struct Config: Sendable, Hashable {
     /// Whether the node is a voter, or a learner that keeps a replica without voting. A learner
     /// with `join` and without `listen` is a dial-out replica, which accepts no connections.
     public var role: Role
-    /// How long opening waits for the node to join and be ready, and the default timeout of
-    /// every call. The default is 10 seconds and the maximum is one day. Given in seconds.
+    /// The default timeout of every call. It also limits opening, unless `startTimeout`
+    /// applies. The default is 10 seconds and the maximum is one day. Given in seconds.
     public var timeout: TimeInterval?
     /// The consistency level of reads that do not specify one.
     public var consistency: Consistency
@@ -285,6 +285,10 @@ public struct Config: Sendable, Hashable {
     /// machines or of the network cause elections, and give every member the same value. Given
     /// in seconds.
     public var failureTimeout: TimeInterval?
+    /// How long the first start of a member waits for its `peers`, or until it has joined the
+    /// cluster at `join`. The default is 60 seconds and the maximum is one day. Given in
+    /// seconds.
+    public var startTimeout: TimeInterval?
 
     public init(
         directory: String,
@@ -332,7 +336,8 @@ public struct Config: Sendable, Hashable {
         token: String? = nil,
         readLeases: Bool = true,
         database: String? = nil,
-        failureTimeout: TimeInterval? = nil
+        failureTimeout: TimeInterval? = nil,
+        startTimeout: TimeInterval? = nil
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -380,6 +385,7 @@ public struct Config: Sendable, Hashable {
         self.readLeases = readLeases
         self.database = database
         self.failureTimeout = failureTimeout
+        self.startTimeout = startTimeout
     }
 
     var native: QuorumliteFFI.Config {
@@ -429,7 +435,8 @@ public struct Config: Sendable, Hashable {
             token: token,
             readLeases: readLeases,
             database: database,
-            failureTimeout: failureTimeout
+            failureTimeout: failureTimeout,
+            startTimeout: startTimeout
         )
     }
 }

@@ -127,10 +127,10 @@ error_codes! {
     }
 
     Unavailable {
-        /// No leader was elected before the deadline; a majority of the voters must be running and
-        /// connected.
+        /// The cluster has no leader, because a majority of the voters is not running and connected.
+        /// The call had no effect. It fails at once if the outage is older than its timeout.
         ///
-        /// Retry; reads at `none` and `session` still work.
+        /// Retry; reads at `none` and `session`, the queue and the outbox still work.
         NoLeader = "NO_LEADER",
 
         /// This dial-out replica cannot reach a member. Nothing was sent.

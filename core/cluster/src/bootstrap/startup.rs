@@ -85,7 +85,8 @@ impl Bootstrap {
             };
         }
         if !wanted.join.is_empty() && members.is_empty() {
-            return self.join(&wanted, deadline).await;
+            // The directory may know its cluster from an attempt that has not finished.
+            return self.join(&wanted, deadline.max(env::now() + config.start_timeout)).await;
         }
         if self.consensus.is_fresh() {
             return self.bootstrap(&wanted, deadline).await;

@@ -88,6 +88,7 @@ pub struct Config {
     pub(crate) max_log_bytes: u64,
     pub(crate) check_interval: Duration,
     pub(crate) failure_timeout: Duration,
+    pub(crate) start_timeout: Duration,
     pub(crate) webhooks: WebhookOptions,
     #[doc(hidden)]
     pub http: HttpOptions,
@@ -195,8 +196,8 @@ impl Config {
         self
     }
 
-    /// How long opening waits for the node to join and be ready, and the default timeout of every
-    /// call. The default is 10 seconds and the maximum is one day.
+    /// The default timeout of every call. It also limits opening, unless `start_timeout` applies.
+    /// The default is 10 seconds and the maximum is one day.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self.has_timeout = true;
@@ -444,6 +445,13 @@ impl Config {
         self.failure_timeout = timeout;
         self
     }
+
+    /// How long the first start of a member waits for its `peers`, or until it has joined the
+    /// cluster at `join`. The default is 60 seconds and the maximum is one day.
+    pub fn start_timeout(mut self, timeout: Duration) -> Self {
+        self.start_timeout = timeout;
+        self
+    }
 }
 
 impl Config {
@@ -495,6 +503,7 @@ impl Config {
             max_log_bytes: 32 * 1024 * 1024,
             check_interval: Duration::from_secs(24 * 3600),
             failure_timeout: Timing::DEFAULT,
+            start_timeout: Duration::from_secs(60),
             webhooks: WebhookOptions::default(),
             http: HttpOptions {
                 allow_anonymous: false,
@@ -573,6 +582,14 @@ impl Config {
     #[doc(hidden)]
     pub fn is_dial_out(&self) -> bool {
         self.role == Role::Learner && self.listen.is_none() && !self.join.is_empty()
+    }
+
+    /// How long opening may take, for a directory that `has_cluster` already or not.
+    #[doc(hidden)]
+    pub fn opening_timeout(&self, has_cluster: bool) -> Duration {
+        let has_others = !self.join.is_empty() || !self.peers.is_empty();
+        let is_first_start = !has_cluster && has_others && !self.is_dial_out();
+        if is_first_start { self.start_timeout } else { self.timeout }
     }
 
     /// Whether a cluster that this node creates starts from a backup or an imported file.

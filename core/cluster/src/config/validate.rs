@@ -81,11 +81,15 @@ impl Config {
         if let Some(id) = &self.node_id {
             validate_node_id(id)?;
         }
-        if self.timeout.is_zero() || self.timeout.as_secs_f64() > MAX_TIMEOUT_SECONDS {
-            return Err(Error::invalid(format!(
-                "timeout must be more than 0 and at most {MAX_TIMEOUT_SECONDS} seconds, not {}",
-                self.timeout.as_secs_f64()
-            )));
+        for (option, timeout) in [("timeout", self.timeout), ("start_timeout", self.start_timeout)]
+        {
+            let seconds = timeout.as_secs_f64();
+            if timeout.is_zero() || seconds > MAX_TIMEOUT_SECONDS {
+                return Err(Error::invalid(format!(
+                    "{option} must be more than 0 and at most {MAX_TIMEOUT_SECONDS} seconds, not \
+                     {seconds}"
+                )));
+            }
         }
         if !(1.0..=MAX_TIMEOUT_SECONDS).contains(&self.check_interval.as_secs_f64()) {
             return Err(Error::invalid(format!(
@@ -330,6 +334,7 @@ impl Config {
             ("database", digest(&self.database)),
             ("consistency", digest(&self.consistency)),
             ("timeout", digest(&self.timeout)),
+            ("start_timeout", digest(&self.start_timeout)),
             ("voters", digest(&self.voters)),
             ("socket", digest(&self.socket)),
             ("exclusive", digest(&self.exclusive)),

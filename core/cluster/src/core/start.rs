@@ -301,6 +301,7 @@ impl Starting {
     fn start_work_among_members(&self, config: &Config) {
         let core = &self.core;
         let Tasks { tracker, stop } = &core.clients;
+        core.replica.track_outages(tracker, stop);
         backup::watch::start(&core.backups);
         observer::start_polling(&core.observer);
         let lease_table = &core.databases.write_locks.lease_table;

@@ -1,6 +1,7 @@
 //! [`Replica`]: whether the local node can serve requests, and waiting until it can.
 
 mod file_faults;
+mod outage;
 pub(crate) mod uplink;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use crate::codec;
 use crate::identity::Identity;
 use crate::proto;
 use crate::replica::file_faults::FileFaults;
+use crate::replica::outage::Outage;
 use crate::replica::uplink::{Uplink, UplinkState};
 use quorumlite_consensus::Consensus;
 
@@ -46,6 +48,7 @@ pub struct Replica {
     pub incarnation: u16,
     /// The term and index of a committed membership that excludes this node.
     removal: Mutex<Option<(u64, u64)>>,
+    outage: Outage,
     closed: AtomicBool,
     /// Declared last, so that the directory lock is dropped last.
     pub identity: Arc<Identity>,
@@ -72,6 +75,7 @@ impl Replica {
             replay_target: AtomicU64::new(0),
             max_database_bytes,
             removal: Mutex::default(),
+            outage: Outage::default(),
             closed: AtomicBool::new(false),
             identity,
         })

@@ -175,7 +175,8 @@ impl Router {
             // An attempt without time would only replace the cause with a timeout.
             if env::now() >= deadline {
                 if *has_unknown_attempt {
-                    return Err(maybe_applied(last_error.message()));
+                    let cause = self.replica.missing_majority().unwrap_or(last_error);
+                    return Err(maybe_applied(cause.message()));
                 }
                 return Err(last_error);
             }

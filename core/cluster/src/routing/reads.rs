@@ -65,6 +65,21 @@ impl Reads {
         self.replica.catch_up(index, deadline).await
     }
 
+    /// [`Replica::check_majority`] for a new read at `level`, `Acknowledged` or `Linearizable`.
+    pub fn check_majority(&self, level: Consistency, deadline: Instant) -> Result<()> {
+        self.replica.check_majority(deadline).map_err(|error| self.advise(level, error))
+    }
+
+    /// Adds to the `error` of a read at `level` what the caller can do instead.
+    fn advise(&self, level: Consistency, error: Error) -> Error {
+        if level != Consistency::Acknowledged || self.replica.stopped().is_some() {
+            return error;
+        }
+        error.with_advice(
+            "to read this node's possibly stale data without a majority, use consistency=session",
+        )
+    }
+
     /// The log index that covers everything committed before this call.
     pub(crate) async fn read_index(&self, deadline: Instant) -> Result<u64> {
         Ok(self.read_indexes(deadline).await?.committed)
@@ -104,17 +119,10 @@ impl Reads {
         if let Some(index) = leased {
             return self.replica.check_running().map(|()| index.max(session));
         }
-        match self.shared_round(deadline).await {
-            Ok(ReadIndexes { acknowledged, .. }) => {
-                self.read_lease.request(acknowledged, env::since(asked));
-                Ok(acknowledged.max(session))
-            }
-            Err(e) if self.replica.stopped().is_some() => Err(e),
-            Err(e) => Err(e.with_advice(
-                "to read this node's possibly stale data without a majority, use \
-                 consistency=session",
-            )),
-        }
+        let round = self.shared_round(deadline).await;
+        let acknowledged = round.map_err(|error| self.advise(level, error))?.acknowledged;
+        self.read_lease.request(acknowledged, env::since(asked));
+        Ok(acknowledged.max(session))
     }
 
     /// Joins a round of the barrier, retrying until `deadline`.

@@ -4,20 +4,26 @@
 //! spares a transaction most switches between threads. It takes no timer outside a task group,
 //! because the runtime may be gone.
 
+use std::pin::pin;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 use std::{io, process, thread};
 
 use quorumlite_base::env;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Reply, Request};
 use quorumlite_vfs::{Link, Mount};
+use tokio::sync::oneshot;
 
 use super::Sessions;
 use super::session::Session;
 
+/// How often a connection that waits for a reply is asked whether it should stop.
+const STOP_INTERVAL: Duration = Duration::from_millis(100);
+
 struct LocalLink {
     node: Weak<Sessions>,
-    /// `None` once the node has stopped.
+    /// `None` while a task has it, and if that has not given it back.
     session: Option<Session>,
     reply: Option<Reply>,
     /// A forked child must not touch the node, whose threads it lacks and whose shared memory it
@@ -53,53 +59,59 @@ fn needs_no_timer(request: &Request) -> bool {
 }
 
 impl LocalLink {
-    /// Stores the reply to `request`. Returns the session, unless it has ended with the runtime.
-    async fn answer(
-        &mut self,
-        node: &Arc<Sessions>,
-        mut session: Session,
-        request: Request,
-    ) -> Option<Session> {
-        self.reply = match &request.call {
-            Some(Call::Lock(lock)) => session.try_lock(node, lock),
-            _ => None,
-        };
-        if self.reply.is_some() {
-            return Some(session);
+    /// Returns `None` if `request` has no reply, or the session has ended with the runtime.
+    async fn answer(&mut self, node: &Arc<Sessions>, request: Request) -> Option<Reply> {
+        let session = self.session.as_mut()?;
+        if let Some(Call::Lock(lock)) = &request.call
+            && let Some(reply) = session.try_lock(node, lock)
+        {
+            return Some(reply);
         }
         if needs_no_timer(&request) {
-            self.reply = session.handle(node, request).await;
-            return Some(session);
+            return session.handle(node, request).await;
         }
+        let mut session = self.session.take()?;
         let sessions = node.clone();
-        let task = async move {
+        let (sender, receiver) = oneshot::channel();
+        node.replica.runtime.spawn(async move {
             let reply = session.handle(&sessions, request).await;
-            (reply, session)
-        };
-        let (reply, session) = node.replica.runtime.spawn(task).await.ok()?;
-        self.reply = reply;
-        Some(session)
+            if let Err((_, abandoned)) = sender.send((reply, session)) {
+                abandoned.end(&sessions);
+            }
+        });
+        let (reply, session) = receiver.await.ok()?;
+        self.session = Some(session);
+        reply
     }
 }
 
 impl Link for LocalLink {
     /// Also waits for the reply.
-    fn send(&mut self, request: Request) -> io::Result<()> {
+    fn send(&mut self, request: Request, should_stop: &dyn Fn() -> bool) -> io::Result<()> {
         if self.process != process::id() {
             return Err(io::ErrorKind::NotConnected.into());
         }
         let node = running(&self.node)?;
         // The node answers this request before it closes.
         let _token = node.tasks.token();
-        let mut session = self.session.take().ok_or(io::ErrorKind::NotConnected)?;
+        let session = self.session.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         session.thread = Some(thread::current().id());
-        let answered = node.ended.run_until_cancelled(self.answer(&node, session, request));
-        let answered = env::park_until(tokio::task::unconstrained(answered), None, || false);
-        self.session = answered.ok().flatten().flatten();
+        let answered = {
+            let answered = node.ended.run_until_cancelled(self.answer(&node, request));
+            let mut answered = pin!(tokio::task::unconstrained(answered));
+            loop {
+                match env::park_until(&mut answered, Some(env::now() + STOP_INTERVAL), || false) {
+                    Ok(answered) => break answered,
+                    Err(_) if should_stop() => break None,
+                    Err(_) => {}
+                }
+            }
+        };
+        self.reply = answered.flatten();
         Ok(())
     }
 
-    fn receive(&mut self) -> io::Result<Reply> {
+    fn receive(&mut self, _: &dyn Fn() -> bool) -> io::Result<Reply> {
         Ok(self.reply.take().ok_or(io::ErrorKind::UnexpectedEof)?)
     }
 

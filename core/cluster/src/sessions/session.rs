@@ -100,13 +100,21 @@ impl Session {
                 } else {
                     Consistency::Acknowledged
                 };
+                node.reads.check_majority(level, deadline)?;
                 node.reads.refresh_files(level, deadline).await?;
             }
             Call::Reach(index) => {
+                node.replica.check_can_reach(index, deadline)?;
                 node.replica.catch_up(index, deadline).await?;
                 reply.index = index;
             }
-            Call::Lock(lock) => reply.grant = self.lock(node, lock, deadline).await?,
+            Call::Lock(lock) => {
+                reply.grant = self.lock(node, lock, deadline).await?;
+                if reply.grant.is_none() {
+                    let outage = node.replica.check_majority(env::now()).err();
+                    reply.outage = outage.as_ref().map(Into::into);
+                }
+            }
             Call::Resume(request) => reply.index = self.resume(node, request, deadline).await?,
             Call::Check(condition) => check_condition(node, &condition, deadline).await?,
             Call::Checkpoint(truncates) => self.checkpoint(node, truncates).await?,
@@ -115,7 +123,10 @@ impl Session {
             Call::Supervise(request) => files.checker.supervise(request, &mut self.runner).await?,
             Call::CompareFiles(_) => reply.waits_for = files.new_places.compare_files().await?,
             Call::AdoptFiles(_) => reply.adopted = files.new_places.adopt_all().await?,
-            Call::Load(load) => reply.index = files.adopter.load(load, deadline).await?,
+            Call::Load(load) => {
+                node.replica.check_majority(deadline)?;
+                reply.index = files.adopter.load(load, deadline).await?;
+            }
             Call::PlainFile(file) => note_plain_file(node, file).await?,
             _ => return Err(malformed()),
         }
@@ -182,12 +193,19 @@ impl Session {
         deadline: Instant,
     ) -> Result<Option<Ticket>> {
         let name = self.user.as_ref().ok_or_else(malformed)?.name();
+        let first_deadline = self.lock_deadline.map_or(deadline, |first| first.max(deadline));
+        self.lock_deadline = Some(first_deadline);
+        // The later requests of a busy handler have no timeout of their own.
+        if deadline > env::now()
+            && let Err(outage) = node.replica.check_majority(deadline)
+        {
+            // A transaction that asks early may only read.
+            return if request.is_early { Ok(None) } else { Err(outage) };
+        }
         let busy_until = env::now() + Duration::from_micros(request.wait_us).min(env::FOREVER);
         if !node.takeover.grace_period.wait(deadline.max(busy_until)).await {
             return Ok(None);
         }
-        let first_deadline = self.lock_deadline.map_or(deadline, |first| first.max(deadline));
-        self.lock_deadline = Some(first_deadline);
         let request = LockRequest {
             number: *self.place.get_or_insert_with(|| node.locks.next_number()),
             thread: self.thread,
@@ -241,7 +259,13 @@ impl Session {
                 let submitted = self.submit(node, commit, timeout.max(INSTANCE_TIMEOUT));
                 node.instance.commit_or_end(fence, submitted).await
             }
-            _ => self.submit(node, commit, timeout).await,
+            _ => match node.replica.check_majority(began + commit_timeout(&commit, timeout)) {
+                Ok(()) => self.submit(node, commit, timeout).await,
+                Err(outage) => {
+                    self.lock = None;
+                    Err(outage)
+                }
+            },
         };
         if is_confirmation {
             return committed.map_err(not_confirmed);
@@ -362,6 +386,7 @@ async fn check_condition(node: &Sessions, condition: &Condition, deadline: Insta
         Err(error) if !knows_token || error.kind() == ErrorKind::Config => {}
         checked => return checked.map_err(with_index),
     }
+    node.replica.check_majority(deadline)?;
     node.reads.refresh_files(Consistency::Linearizable, deadline).await?;
     system.check_condition(condition).map_err(with_index)
 }

@@ -109,7 +109,8 @@ impl Acquirer {
         let Some(ticket) = self.lock(name, request).await? else {
             let message = "database is locked: a transaction held its write lock until the \
                            timeout. Try again later";
-            return Err(Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message));
+            let busy = Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message);
+            return Err(self.replica.missing_majority().unwrap_or(busy));
         };
         if let Some(predecessor) = self.grant(&ticket, deadline).await?.predecessor {
             _ = predecessor.wait().await;
@@ -159,6 +160,9 @@ impl Acquirer {
         }
         if !self.replica.is_connected() {
             return Err(self.replica.no_leader());
+        }
+        if let Some(outage) = self.replica.missing_majority() {
+            return Err(outage);
         }
         let missed = self.locks.delays.lock().missed_index;
         self.replica.wait_applied(missed, request.deadline).await

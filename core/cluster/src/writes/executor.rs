@@ -82,6 +82,16 @@ impl Executor {
         })
     }
 
+    /// Without a majority, no commit ends and no write lock is granted. A write that has waited in
+    /// vain then must not blame other transactions, or its own statements.
+    fn blame_outage(&self, error: Error) -> Error {
+        let has_waited = matches!(error.code(), ErrorCode::SQLITE_BUSY | ErrorCode::Timeout);
+        if has_waited && error.effect() == Effect::None {
+            return self.replica.missing_majority().unwrap_or(error);
+        }
+        error
+    }
+
     /// Makes the failure of a write retryable if it is this leader's own, and another voter can
     /// take over. `health/resignation` then hands over.
     fn retry_elsewhere(&self, error: Error) -> Error {
@@ -119,7 +129,7 @@ impl Executor {
             if answer.is_copy && error.code() == ErrorCode::SQLITE_BUSY {
                 error = timed_out();
             }
-            let error = self.retry_elsewhere(error);
+            let error = self.retry_elsewhere(self.blame_outage(error));
             if self.should_send_again(&error) {
                 let has_effect = !answer.results.is_empty();
                 return Err(if has_effect { error.with_effect(Effect::Unknown) } else { error });

@@ -103,6 +103,7 @@ impl Writes {
         }
         let has_key = write.key.is_some();
         let is_resent = write.caller.is_resent();
+        self.check_majority(is_resent, deadline)?;
         let (_id, write) = self.identify(write)?;
         let result = self.send(database, Arc::new([write]), is_resent, deadline).await.pop();
         result.unwrap_or_else(|| Err(Error::closed())).map_err(|error| match error.effect() {
@@ -123,6 +124,9 @@ impl Writes {
         deadline: Instant,
     ) -> Vec<CommandResult> {
         let is_resent = writes.iter().any(|write| write.caller.is_resent());
+        if let Err(error) = self.check_majority(is_resent, deadline) {
+            return vec![Err(error); writes.len()];
+        }
         let mut ids = Vec::new();
         let mut accepted = Vec::new();
         for write in writes {
@@ -150,6 +154,7 @@ impl Writes {
         caller: Caller,
         deadline: Instant,
     ) -> CommandResult {
+        self.check_majority(caller.is_resent(), deadline)?;
         let id = self.request_ids.begin_with(caller.id);
         let fence = caller.fence;
         let command =
@@ -183,6 +188,11 @@ impl Writes {
     /// Waits until every read at `acknowledged`, on any node, includes the committed entry `index`.
     pub async fn acknowledge(&self, index: u64, deadline: Instant) -> Result<()> {
         self.acknowledger.acknowledge(index, deadline).await
+    }
+
+    /// A write that `is_resent` may have been applied, so it waits for its outcome in any outage.
+    fn check_majority(&self, is_resent: bool, deadline: Instant) -> Result<()> {
+        if is_resent { Ok(()) } else { self.replica.check_majority(deadline) }
     }
 
     fn identify(&self, write: Write) -> Result<(RequestId, Identified)> {
@@ -233,8 +243,9 @@ impl Writes {
             read_lease: self.acknowledger.read_lease.id(),
             is_first: false,
         };
-        // On the leader, the writes need not be encoded. The router reports a claimed node.
-        let is_leader = self.replica.consensus.leadership.is_leader();
+        // On the leader, the writes need not be encoded. The router reports a claimed node, and
+        // waits for a majority.
+        let is_leader = self.replica.consensus.leadership.is_leader_with_quorum();
         if is_leader && self.replica.check_not_claimed().is_ok() {
             let me = self.replica.node_id();
             let router = &self.acknowledger.router;
@@ -245,7 +256,11 @@ impl Writes {
                 Some(Ok(Err(error))) if error.effect() == Effect::Unknown => *unknown = true,
                 Some(Ok(Err(error))) if !*unknown && !is_transient(&error) => return Err(error),
                 Some(Ok(Err(_))) => {}
-                Some(Err(_)) => return Err(maybe_applied("the write was not committed in time")),
+                Some(Err(_)) => {
+                    let cause = self.replica.missing_majority();
+                    let reason = cause.as_ref().map(Error::message);
+                    return Err(maybe_applied(reason.unwrap_or("it was not committed in time")));
+                }
                 None => *unknown = true,
             }
         }

@@ -149,7 +149,7 @@ impl Connection {
         sqlite
             .set_limit(Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, MAX_PATTERN_BYTES)
             .map_err(convert)?;
-        let connection = Connection {
+        let mut connection = Connection {
             statements: LruCache::with_hasher(CACHED_STATEMENTS, FixedState::default()),
             cursors: BTreeMap::new(),
             cursor_count: 0,
@@ -163,6 +163,11 @@ impl Connection {
         settings::apply(&connection.sqlite, connection.settings, connection.settings)?;
         // SAFETY: the hooks are boxed, and dropped after the connection.
         unsafe { connection.hooks.install(connection.sqlite.handle()) };
+        if let Some(native) = &mut connection.native {
+            let hooks = std::ptr::from_ref::<Hooks>(&connection.hooks);
+            // SAFETY: as above.
+            native.set_interruption(Box::new(move || unsafe { &*hooks }.is_cancelled()));
+        }
         Ok(connection)
     }
 

@@ -46,6 +46,7 @@ pub(super) const URL_OPTIONS: &[(&str, &str)] = &[
     ("read_leases", "bool"),
     ("database", "text"),
     ("failure_timeout", "duration"),
+    ("start_timeout", "duration"),
 ];
 
 /// Sets one of [`URL_OPTIONS`] to a value of its kind.
@@ -92,6 +93,7 @@ pub(super) fn set(config: Config, name: &str, value: UrlValue) -> Result<Config>
         ("read_leases", UrlValue::Bool(v)) => config.read_leases(v),
         ("database", UrlValue::Text(v)) => config.database(v),
         ("failure_timeout", UrlValue::Seconds(v)) => config.failure_timeout(seconds(name, v)?),
+        ("start_timeout", UrlValue::Seconds(v)) => config.start_timeout(seconds(name, v)?),
         _ => config,
     })
 }

@@ -224,7 +224,7 @@ impl Run {
             self.all = self.migrations.load().await?;
             // Report a missing quorum after the node's timeout, not the longer migration timeout.
             if !self.node.backend.is_dial_out() {
-                self.node.wait_for_leader(None).await?;
+                self.node.backend.catch_up_at(Some(Consistency::Acknowledged)).await?;
             } else if let Some(report) = self.already_applied().await? {
                 return Ok(MigrationStep::Done(report));
             }

@@ -106,6 +106,10 @@ async fn run(
 ) -> Result<()> {
     let core = node.core()?;
     let membership = &core.membership;
+    // Leaving succeeds without a majority if this node has been removed already.
+    if !matches!(command, Command::Suspend(_) | Command::Resume(_) | Command::Leave(_)) {
+        core.replica.check_majority(deadline)?;
+    }
     let index = match command {
         Command::TransferLeadership(MemberName { node_id }) => {
             return membership.transfer_leadership(&node_id, deadline).await;

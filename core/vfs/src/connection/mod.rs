@@ -36,6 +36,7 @@ use self::locking_mode::LockingMode;
 use self::page_cache::PageCache;
 use self::reading::KnownHeader;
 use crate::client::Client;
+use crate::interrupt::Interruption;
 use crate::mount::{Mount, Options};
 use crate::snapshot::Snapshot;
 
@@ -55,6 +56,7 @@ pub(crate) struct Connection {
     pub(crate) must_exist: bool,
     /// See [`crate::Native::set_runs_single_writes`].
     pub(crate) runs_single_writes: bool,
+    pub(crate) interruption: Option<Interruption>,
 
     // What outlasts a transaction.
     pub(crate) client: Client,
@@ -137,6 +139,7 @@ impl Connection {
             is_speculative: false,
             must_exist: name != MAIN && !mount.places.has_place(&name),
             runs_single_writes: false,
+            interruption: None,
             mount,
             name,
             client: Client::default(),
@@ -186,7 +189,7 @@ impl Connection {
     }
 
     pub(crate) fn call(&mut self, call: Call) -> Result<Reply> {
-        self.client.call(call, self.options.timeout)
+        self.client.call_unless(call, self.options.timeout, self.interruption.as_ref())
     }
 }
 

@@ -5,12 +5,13 @@
 
 use std::time::Duration;
 
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{Effect, Result};
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{self, Empty, Grant, Resume};
+use quorumlite_pages::proto::{self, Empty, Grant, Reply, Resume};
 
 use super::{Connection, Lock, Phase, Refusal};
 use crate::client::{Client, should_retry};
+use crate::interrupt::interrupted;
 
 impl Connection {
     /// Takes the write lock, and moves to the last version if that changes no page in SQLite's
@@ -55,7 +56,8 @@ impl Connection {
 
     /// Asks for the lock before the snapshot is taken. Returns `None` if it is busy.
     pub(super) fn lock_early(&mut self) -> Result<Option<Grant>> {
-        self.request_lock(proto::Lock { is_early: true, wait_us: 0 }, self.options.timeout)
+        let request = proto::Lock { is_early: true, wait_us: 0 };
+        Ok(self.request_lock(request, self.options.timeout)?.grant)
     }
 
     /// Returns whether the transaction has an early lock that the node has not revoked. It no
@@ -65,24 +67,27 @@ impl Connection {
         self.files.as_ref().is_some_and(|files| files.memory.take_early_lock(number))
     }
 
-    /// Returns `None` if the busy handler gives up.
+    /// Returns `None` if the busy handler gives up, unless the lock is busy because of an outage.
     fn wait_for_lock(
         &mut self,
         mut busy: impl FnMut() -> Option<Duration>,
     ) -> Result<Option<Grant>> {
         // Only the first request may wait for other nodes until the timeout.
-        let mut grant = self.lock_late(Duration::ZERO, self.options.timeout)?;
-        while grant.is_none()
-            && let Some(wait) = busy()
-        {
-            grant = self.lock_late(wait, Duration::ZERO)?;
+        let mut reply = self.lock_late(Duration::ZERO, self.options.timeout)?;
+        while reply.grant.is_none() {
+            // A busy handler's waits are too short to be interrupted.
+            if self.interruption.as_ref().is_some_and(|is_interrupted| is_interrupted()) {
+                return Err(interrupted(Effect::None));
+            }
+            let Some(wait) = busy() else { break };
+            reply = self.lock_late(wait, Duration::ZERO)?;
         }
-        Ok(grant)
+        reply.outage.map_or(Ok(reply.grant), |outage| Err(outage.into()))
     }
 
     /// Asks for the lock within a transaction, also from a node that has restarted since. The node
     /// may `wait` for a holder that makes no progress.
-    fn lock_late(&mut self, wait: Duration, timeout: Duration) -> Result<Option<Grant>> {
+    fn lock_late(&mut self, wait: Duration, timeout: Duration) -> Result<Reply> {
         let request = proto::Lock { is_early: false, wait_us: wait.as_micros() as u64 };
         let mut deadline = None;
         loop {
@@ -94,12 +99,13 @@ impl Connection {
         }
     }
 
-    fn request_lock(&mut self, request: proto::Lock, timeout: Duration) -> Result<Option<Grant>> {
+    fn request_lock(&mut self, request: proto::Lock, timeout: Duration) -> Result<Reply> {
         self.lock = Lock::Free;
-        let grant = self.client.call(Call::Lock(request), timeout)?.grant;
-        self.lock = grant.as_ref().map_or(Lock::Free, |grant| Lock::Early(grant.early));
-        self.grant = grant.clone().unwrap_or_default();
-        Ok(grant)
+        let interruption = self.interruption.as_ref();
+        let reply = self.client.call_unless(Call::Lock(request), timeout, interruption)?;
+        self.lock = reply.grant.as_ref().map_or(Lock::Free, |grant| Lock::Early(grant.early));
+        self.grant = reply.grant.clone().unwrap_or_default();
+        Ok(reply)
     }
 
     /// Moves the snapshot to the head of `grant`. Returns false if the transaction may have read a

@@ -289,7 +289,7 @@ impl Session {
 }
 
 impl Link for Session {
-    fn send(&mut self, request: Request) -> io::Result<()> {
+    fn send(&mut self, request: Request, _: &dyn Fn() -> bool) -> io::Result<()> {
         // A failed assertion here becomes a result code, but the lock then fails the test.
         let mut server = self.server.lock().unwrap();
         let call = request.call.unwrap();
@@ -300,7 +300,7 @@ impl Link for Session {
         Ok(())
     }
 
-    fn receive(&mut self) -> io::Result<Reply> {
+    fn receive(&mut self, _: &dyn Fn() -> bool) -> io::Result<Reply> {
         self.replies.pop_front().ok_or(io::ErrorKind::BrokenPipe.into())
     }
 

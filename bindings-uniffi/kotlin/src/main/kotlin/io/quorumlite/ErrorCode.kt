@@ -47,8 +47,8 @@ public object ErrorCode {
      */
     public const val ALREADY_COMMITTED: String = "ALREADY_COMMITTED"
     /**
-     * No leader was elected before the deadline; a majority of the voters must be running and
-     * connected.
+     * The cluster has no leader, because a majority of the voters is not running and connected.
+     * The call had no effect. It fails at once if the outage is older than its timeout.
      */
     public const val NO_LEADER: String = "NO_LEADER"
     /** This dial-out replica cannot reach a member. Nothing was sent. */

@@ -141,8 +141,8 @@ public data class Config(
      */
     val role: Role = Role.VOTER,
     /**
-     * How long opening waits for the node to join and be ready, and the default timeout of
-     * every call. The default is 10 seconds and the maximum is one day.
+     * The default timeout of every call. It also limits opening, unless `startTimeout` applies.
+     * The default is 10 seconds and the maximum is one day.
      */
     val timeout: Duration? = null,
     /** The consistency level of reads that do not specify one. */
@@ -309,12 +309,17 @@ public data class Config(
      * machines or of the network cause elections, and give every member the same value.
      */
     val failureTimeout: Duration? = null,
+    /**
+     * How long the first start of a member waits for its `peers`, or until it has joined the
+     * cluster at `join`. The default is 60 seconds and the maximum is one day.
+     */
+    val startTimeout: Duration? = null,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases, database=$database, failureTimeout=$failureTimeout)"
+    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases, database=$database, failureTimeout=$failureTimeout, startTimeout=$startTimeout)"
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -364,6 +369,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     readLeases = readLeases,
     database = database?.let { text(it, "database") },
     failureTimeout = failureTimeout?.let { seconds(it, "failureTimeout") },
+    startTimeout = startTimeout?.let { seconds(it, "startTimeout") },
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */

@@ -48,5 +48,6 @@ final class Generated {
             "token",
             "read_leases",
             "database",
-            "failure_timeout");
+            "failure_timeout",
+            "start_timeout");
 }
