@@ -20,6 +20,7 @@ pub struct FeedOptions {
     pub snapshot: Option<bool>,
     pub max_bytes: Option<f64>,
     pub webhook: Option<Webhook>,
+    pub databases: Option<Vec<String>>,
 }
 
 /// See `Webhook` in `ts/changes.ts`.
@@ -45,6 +46,7 @@ pub fn create_feed(node: &NativeNode, name: String, o: FeedOptions, cancel: Canc
             snapshot: o.snapshot.unwrap_or_default(),
             max_bytes: o.max_bytes.map(|bytes| bytes as u64),
             webhook: o.webhook.map(webhook).transpose()?,
+            databases: o.databases,
         };
         node.create_feed(&name, options).await
     })
@@ -121,6 +123,7 @@ fn commit(from: Commit, bigint: bool) -> Lazy {
         o.set("time", from.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as f64)?;
         o.set("last", from.last)?;
         o.set("snapshot", from.snapshot)?;
+        o.set("database", &*from.database)?;
         o.set("changes", changes)?;
         Ok(o)
     })

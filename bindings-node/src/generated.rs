@@ -650,6 +650,7 @@ pub struct FeedInfo {
     pub webhook_url: Option<String>,
     pub paused: bool,
     pub error: Option<String>,
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite::FeedInfo> for FeedInfo {
@@ -667,6 +668,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             webhook_url: from.webhook_url,
             paused: from.paused,
             error: from.error,
+            databases: from.databases,
         }
     }
 }

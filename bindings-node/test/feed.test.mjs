@@ -26,7 +26,7 @@ test("a commit has JavaScript values, and each row has its table's columns", asy
   ]);
   const { time, changes, ...rest } = await feed.next();
   const [{ position }] = await node.feeds();
-  assert.deepEqual(rest, { position, index, last: true, snapshot: false });
+  assert.deepEqual(rest, { position, index, last: true, snapshot: false, database: "main" });
   assert.ok(Math.abs(time.getTime() - Date.now()) < 60_000);
   const of = (table) => changes.find((change) => change.table === table);
   assert.deepEqual(of("t"), {
@@ -98,4 +98,13 @@ test("a webhook uses the given URL, credential and format", { timeout: 30_000 },
   assert.match(request.headers["webhook-signature"], /^v1,/);
   assert.match(await text(request), /"op":"c"/);
   response.end();
+});
+
+test("a feed follows a pattern of databases", async (t) => {
+  const node = await withFeed(t, { databases: ["users/*"] });
+  const ann = await node.createDatabase("users/ann");
+  await ann.execute("CREATE TABLE t(v)");
+  const feed = await node.feed("f");
+  assert.equal((await feed.next()).database, "users/ann");
+  assert.deepEqual((await node.feeds())[0].databases, ["users/*"]);
 });

@@ -12,6 +12,8 @@ export interface FeedOptions extends SignalOptions {
   maxBytes?: number | undefined;
   /** Where the cluster sends the changes. Such a feed has no other consumer. */
   webhook?: Webhook | undefined;
+  /** Names or patterns, such as `users/*`, of the databases to follow instead of `main`, including future ones. */
+  databases?: readonly string[] | undefined;
 }
 
 /** An HTTP endpoint that receives the changes of a feed. */
@@ -38,6 +40,8 @@ export interface Commit<R = Row> {
   snapshot: boolean;
   /** The net change of each row, in an order in which the changes can be replayed. */
   changes: Change<R>[];
+  /** The database that has changed. */
+  database: string;
 }
 
 /**

@@ -80,22 +80,23 @@ function checkWebhook(v: unknown, name: string) {
   };
 }
 
-function checkTables(v: unknown, name: string): string[] {
+function checkNames(v: unknown, name: string): string[] {
   if (!Array.isArray(v)) {
     throw new TypeError(`${name} must be an array of names, not ${check.describe(v)}`);
   }
-  return Array.from(v, (table: unknown) => check.text(table, `each name in ${name}`));
+  return Array.from(v, (each: unknown) => check.text(each, `each name in ${name}`));
 }
 
 /** Validates the options and creates a feed. */
 export async function createFeed(node: NativeNode, name: string, options: unknown): Promise<void> {
-  const names = ["tables", "snapshot", "maxBytes", "webhook", "signal"] as const;
+  const names = ["tables", "snapshot", "maxBytes", "webhook", "databases", "signal"] as const;
   const o = check.options(options, "createFeed", names);
   const checked = {
-    tables: check.optional(o.tables, "tables", checkTables),
+    tables: check.optional(o.tables, "tables", checkNames),
     snapshot: check.optional(o.snapshot, "snapshot", check.boolean),
     maxBytes: check.optional(o.maxBytes, "maxBytes", check.bytes),
     webhook: check.optional(o.webhook, "webhook", checkWebhook),
+    databases: check.optional(o.databases, "databases", checkNames),
   };
   await call(check.signal(o.signal), (cancel) => native.createFeed(node, name, checked, cancel));
 }

@@ -19,6 +19,7 @@ use crate::rows::tuple_of;
 
 /// `webhook` is a `quorumlite.Webhook` or None.
 #[pyfunction]
+#[allow(clippy::too_many_arguments)]
 pub(crate) fn create_feed(
     py: Python<'_>,
     node: &NativeNode,
@@ -27,6 +28,7 @@ pub(crate) fn create_feed(
     snapshot: Any<'_, '_>,
     max_bytes: Any<'_, '_>,
     webhook: Any<'_, '_>,
+    databases: Any<'_, '_>,
 ) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     let name = convert::required_text("name", name)?;
@@ -35,6 +37,7 @@ pub(crate) fn create_feed(
         snapshot: convert::boolean("snapshot", snapshot)?,
         max_bytes: convert::byte_count("max_bytes", max_bytes)?,
         webhook: if webhook.is_none() { None } else { Some(to_webhook(webhook)?) },
+        databases: databases.extract::<Option<Vec<String>>>()?,
     };
     let work = async move { node.create_feed(&name, options).await.map(|()| Success::Done) };
     Operation::start_inline(py, &call, work)
@@ -144,5 +147,6 @@ fn commit_fields(py: Python<'_>, commit: &Commit) -> PyResult<Py<PyAny>> {
         }
     }
     let seconds = commit.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-    (commit.position, commit.index, seconds, commit.last, commit.snapshot, changes).into_py_any(py)
+    let Commit { position, index, last, snapshot, database, .. } = commit;
+    (position, index, seconds, last, snapshot, changes, database).into_py_any(py)
 }

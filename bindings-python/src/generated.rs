@@ -524,6 +524,7 @@ pub(crate) struct FeedInfo {
     pub webhook_url: Option<String>,
     pub paused: bool,
     pub error: Option<String>,
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite::FeedInfo> for FeedInfo {
@@ -541,6 +542,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             webhook_url: from.webhook_url,
             paused: from.paused,
             error: from.error,
+            databases: from.databases,
         }
     }
 }
@@ -856,6 +858,7 @@ impl<'py> IntoPyObject<'py> for FeedInfo {
         dict.set_item("webhook_url", self.webhook_url)?;
         dict.set_item("paused", self.paused)?;
         dict.set_item("error", self.error)?;
+        dict.set_item("databases", self.databases)?;
         Ok(dict)
     }
 }

@@ -126,3 +126,13 @@ def test_a_consumer_is_active_at_once_after_a_crash_of_its_node(tmp_path: Path) 
         feed.ack(1)
         with pytest.raises(quorumlite.ConflictError, match="standby"):
             standby.ack(1)
+
+
+def test_a_feed_follows_a_pattern_of_databases(node: quorumlite.Node) -> None:
+    with pytest.raises(TypeError, match="databases must be a list"):
+        node.create_feed("f", databases="users/*")
+    node.create_feed("f", databases=["users/*"])
+    node.create_database("users/ann").execute("CREATE TABLE t(v)")
+    with node.feed("f") as feed:
+        assert next(feed).database == "users/ann"
+    assert list(node.feeds()[0].databases) == ["users/*"]

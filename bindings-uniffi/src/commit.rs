@@ -21,13 +21,16 @@ pub struct Commit {
     pub snapshot: bool,
     /// The net changes, in an order in which they can be replayed.
     pub changes: Vec<Change>,
+    /// The database that has changed.
+    pub database: String,
 }
 
 impl From<quorumlite::Commit> for Commit {
     fn from(commit: quorumlite::Commit) -> Self {
-        let quorumlite::Commit { position, index, time, last, snapshot, changes } = commit;
+        let quorumlite::Commit { position, index, time, last, snapshot, changes, database } =
+            commit;
         let changes = changes.into_iter().map(Into::into).collect();
-        Commit { position, index, time, last, snapshot, changes }
+        Commit { position, index, time, last, snapshot, changes, database }
     }
 }
 

@@ -39,10 +39,11 @@ impl NativeNode {
         snapshot: bool,
         max_bytes: Option<u64>,
         webhook: Option<Webhook>,
+        databases: Option<Vec<String>>,
     ) -> Result<()> {
         let node = self.node.clone();
         let webhook = webhook.map(quorumlite::Webhook::try_from).transpose()?;
-        let options = FeedOptions { tables, snapshot, max_bytes, webhook };
+        let options = FeedOptions { tables, snapshot, max_bytes, webhook, databases };
         detachable(async move { node.create_feed(&name, options).await }).await
     }
 

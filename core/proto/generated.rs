@@ -252,7 +252,7 @@ pub struct OutboxRecords {
 pub struct SubscriptionCall {
     #[prost(
         oneof = "subscription_call::Call",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
     )]
     pub call: ::core::option::Option<subscription_call::Call>,
 }
@@ -297,6 +297,9 @@ pub mod subscription_call {
         /// Lists those that match one of these patterns.
         #[prost(message, tag = "13")]
         Databases(super::Names),
+        /// Answered with the `number` of unacknowledged records.
+        #[prost(message, tag = "14")]
+        FeedLag(super::FeedLag),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -393,6 +396,14 @@ pub struct ReadFeed {
 }
 /// Waits for unacknowledged commits after `after`, for the consumer with this fencing token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedLag {
+    #[prost(message, optional, tag = "1")]
+    pub feed: ::core::option::Option<FeedId>,
+    /// The answer comes only once it is not 0.
+    #[prost(bool, tag = "2")]
+    pub wait: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchFeed {
     #[prost(message, optional, tag = "1")]
     pub feed: ::core::option::Option<FeedId>,
@@ -430,6 +441,8 @@ pub struct Commit {
     pub snapshot: bool,
     #[prost(message, repeated, tag = "6")]
     pub changes: ::prost::alloc::vec::Vec<Change>,
+    #[prost(string, tag = "7")]
+    pub database: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Change {

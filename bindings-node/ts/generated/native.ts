@@ -182,6 +182,7 @@ export interface FeedOptions {
   snapshot?: boolean | undefined;
   maxBytes?: number | undefined;
   webhook?: Webhook | undefined;
+  databases?: Array<string> | undefined;
 }
 
 export interface Webhook {

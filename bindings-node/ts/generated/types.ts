@@ -574,7 +574,10 @@ export interface SnapshotProgress {
 export interface FeedInfo {
   /** The feed's name. */
   name: string;
-  /** The database whose changes the feed records. */
+  /**
+   * The database to which the feed belongs. The feed records its changes, unless it has
+   * `databases`.
+   */
   database: string;
   /** The tables that the feed records. It is empty if the feed records all tables. */
   tables: string[];
@@ -598,6 +601,8 @@ export interface FeedInfo {
   paused: boolean;
   /** Why this node's last attempt to send the webhook failed, if it did. */
   error: string | null;
+  /** The names and patterns of the databases that the feed follows instead of its own, if any. */
+  databases: string[];
 }
 
 /** A device token that was issued and not revoked. The token itself is not stored. */

@@ -56,17 +56,19 @@ class Commit(Record):
     """Whether these are the schema and rows that existed when the feed was created."""
     changes: list[Change]
     """The net changes, in an order in which SQLite can replay them."""
+    database: str
+    """The database that has changed."""
 
 
 def make_commit(fields: tuple[Any, ...]) -> Commit:
     """Convert the result of ``NativeFeed.take``."""
-    position, index, seconds, last, snapshot, rows = fields
+    position, index, seconds, last, snapshot, rows, database = fields
     changes = [
         Change(op, table, _by_name(columns, before), _by_name(columns, after), *rest)
         for columns, op, table, before, after, *rest in rows
     ]
     time = datetime.fromtimestamp(seconds, timezone.utc)
-    return Commit(position, index, time, last, snapshot, changes)
+    return Commit(position, index, time, last, snapshot, changes, database)
 
 
 def _by_name(columns: tuple[str, ...], values: tuple[Any, ...] | None) -> dict[str, Any] | None:

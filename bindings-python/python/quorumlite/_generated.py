@@ -1002,7 +1002,8 @@ class FeedInfo(Record):
     name: str
     """The feed's name."""
     database: str
-    """The database whose changes the feed records."""
+    """The database to which the feed belongs. The feed records its changes, unless it has
+    ``databases``."""
     tables: list[str]
     """The tables that the feed records. It is empty if the feed records all tables."""
     position: int
@@ -1024,6 +1025,9 @@ class FeedInfo(Record):
     """Whether the webhook is paused after a restore. See ``Node.resume_feed``."""
     error: str | None
     """Why this node's last attempt to send the webhook failed, if it did."""
+    databases: list[str]
+    """The names and patterns of the databases that the feed follows instead of its own, if
+    any."""
 
 
 def make_feed_info(fields: dict[str, Any]) -> FeedInfo:
@@ -1040,6 +1044,7 @@ def make_feed_info(fields: dict[str, Any]) -> FeedInfo:
         fields["webhook_url"],
         fields["paused"],
         fields["error"],
+        fields["databases"],
     )
 
 

@@ -17,6 +17,10 @@ pub struct FeedOptions {
     pub max_bytes: Option<u64>,
     /// Where the cluster sends the changes.
     pub webhook: Option<Webhook>,
+    /// Names or patterns, such as `users/*`, of the databases to follow, including future ones.
+    /// `None` means the database of the handle. Only `main` can have such a feed, and its `tables`
+    /// need not exist.
+    pub databases: Option<Vec<String>>,
 }
 
 /// An HTTP endpoint that receives the changes of a feed.
@@ -61,6 +65,8 @@ pub struct Commit {
     pub snapshot: bool,
     /// The net changes, in an order in which they can be applied to a copy. Never empty.
     pub changes: Vec<Change>,
+    /// The database that has changed.
+    pub database: String,
 }
 
 /// A change to one row, to the schema, or to a whole table.

@@ -157,7 +157,8 @@ pub struct Status {
 pub struct FeedInfo {
     /// The feed's name.
     pub name: String,
-    /// The database whose changes the feed records.
+    /// The database to which the feed belongs. The feed records its changes, unless it has
+    /// `databases`.
     pub database: String,
     /// The tables that the feed records. It is empty if the feed records all tables.
     pub tables: Vec<String>,
@@ -179,6 +180,8 @@ pub struct FeedInfo {
     pub paused: bool,
     /// Why this node's last attempt to send the webhook failed, if it did.
     pub error: Option<String>,
+    /// The names and patterns of the databases that the feed follows instead of its own, if any.
+    pub databases: Vec<String>,
 }
 
 /// The progress of a snapshot transfer, which copies the database from one node to another.

@@ -26,7 +26,7 @@ pub struct ChangesArgs {
     /// The data directory.
     dir: PathBuf,
     /// Consume this feed instead of a temporary one. Printed changes are acknowledged.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["tables", "snapshot", "max_bytes"])]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["tables", "snapshot", "max_bytes", "databases"])]
     feed: Option<String>,
     #[command(flatten)]
     capture: CaptureArgs,
@@ -123,6 +123,7 @@ async fn print_changes(feed: &Feed, idle_timeout: Option<Duration>) -> Result<()
 fn write_commit(commit: &Commit, out: &mut dyn Write) -> io::Result<()> {
     let Commit { position, index, snapshot, changes, .. } = commit;
     let time = jiff::Timestamp::try_from(commit.time).map_err(io::Error::other)?;
+    let database = json!(commit.database);
     for (i, change) in changes.iter().enumerate() {
         let last = commit.last && i + 1 == changes.len();
         let op = change.op.as_str();
@@ -134,7 +135,8 @@ fn write_commit(commit: &Commit, out: &mut dyn Write) -> io::Result<()> {
         let new = json!(change.new_rowid);
         write!(out, r#"{{"position":{position},"index":{index},"time":"{time}","last":{last},"#)?;
         write!(out, r#""snapshot":{snapshot},"op":"{op}","table":{table},"before":{before},"#)?;
-        writeln!(out, r#""after":{after},"old_rowid":{old},"new_rowid":{new},"sql":{sql}}}"#)?;
+        write!(out, r#""after":{after},"old_rowid":{old},"new_rowid":{new},"sql":{sql},"#)?;
+        writeln!(out, r#""database":{database}}}"#)?;
     }
     Ok(())
 }

@@ -72,12 +72,16 @@ pub struct CaptureArgs {
     /// The limit for unacknowledged changes, beyond which the feed is lost. Default: 1 GiB.
     #[arg(long, value_name = "BYTES")]
     max_bytes: Option<u64>,
+    /// Follow the databases that match this name or pattern, including future ones. May be
+    /// repeated.
+    #[arg(long, value_name = "PATTERN")]
+    databases: Option<Vec<String>>,
 }
 
 impl CaptureArgs {
     pub fn into_options(self, webhook: Option<Webhook>) -> FeedOptions {
-        let CaptureArgs { tables, snapshot, max_bytes } = self;
-        FeedOptions { tables, snapshot, max_bytes, webhook }
+        let CaptureArgs { tables, snapshot, max_bytes, databases } = self;
+        FeedOptions { tables, snapshot, max_bytes, webhook, databases }
     }
 }
 
@@ -119,9 +123,10 @@ pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
 
 /// Describes `feed` in one line.
 pub fn write_feed(feed: &FeedInfo, out: &mut dyn Write) -> io::Result<()> {
-    let FeedInfo { name, database, tables, lag, lag_bytes, max_bytes, .. } = feed;
+    let FeedInfo { name, database, databases, tables, lag, lag_bytes, max_bytes, .. } = feed;
     let tables = if tables.is_empty() { "all tables".to_owned() } else { tables.join(", ") };
-    let tables = if database == MAIN { tables } else { format!("{tables} of {database}") };
+    let source = if databases.is_empty() { database.clone() } else { databases.join(", ") };
+    let tables = if source == MAIN { tables } else { format!("{tables} of {source}") };
     if feed.lost {
         write!(out, "{name} ({tables}): lost")?
     } else {

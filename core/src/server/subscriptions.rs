@@ -16,8 +16,8 @@ use crate::api::watch::find_written;
 use crate::ipc::protocol::reply::Body;
 use crate::ipc::protocol::subscription_call::Call;
 use crate::ipc::protocol::{
-    Commits, FetchFeed, Holder, MAX_POLL_MARGIN, Names, ReadFeed, Records, Reply, SubscriptionCall,
-    from_micros, unsupported,
+    Commits, FeedLag, FetchFeed, Holder, MAX_POLL_MARGIN, Names, ReadFeed, Records, Reply,
+    SubscriptionCall, from_micros, unsupported,
 };
 
 pub(super) async fn handle(
@@ -63,6 +63,9 @@ pub(super) async fn handle(
         Call::FetchFeed(FetchFeed { feed, token, after }) => {
             let reader = FeedReader::new(local, feed.unwrap_or_default())?;
             Some(Body::Commits(Commits::new(reader.fetch(token, after).await?)))
+        }
+        Call::FeedLag(FeedLag { feed, wait }) => {
+            Some(Body::Number(FeedReader::new(local, feed.unwrap_or_default())?.lag(wait).await?))
         }
         Call::FeedEnded(feed) => {
             let Err(error) = FeedReader::new(local, feed)?.ended().await;

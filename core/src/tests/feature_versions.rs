@@ -11,7 +11,7 @@ use quorumlite_consensus::{MemberChange, MemberInfo, codec};
 use quorumlite_system::FIRST_FEATURE_VERSION as OLD;
 
 use super::{SECRET, TEST_TIMEOUT};
-use crate::{Config, ErrorKind, Node};
+use crate::{Config, ErrorKind, FeedOptions, Node};
 
 const NEW: u32 = OLD + 1;
 
@@ -133,6 +133,20 @@ async fn a_downgraded_member_receives_nothing_of_a_newer_feature_version() {
     let three = Node::open(config(dir.path(), 2, &addresses, OLD..=NEW)).await.unwrap();
     three.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
     for node in [one, two, three] {
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_feed_follows_several_databases_until_all_members_can_apply_that() {
+    let dir = tempfile::tempdir().unwrap();
+    let (addresses, nodes) = mixed::<2>(dir.path()).await;
+    let hasty = config(dir.path(), 0, &addresses, OLD..=NEW).timeout(Duration::from_secs(2));
+    let hasty = Node::open(hasty).await.unwrap();
+    let options = FeedOptions { databases: Some(vec!["*".into()]), ..FeedOptions::default() };
+    hasty.create_feed("f", options).await.unwrap_err();
+    assert_eq!(nodes[0].feeds().await.unwrap(), []);
+    for node in nodes.into_iter().chain([hasty]) {
         node.close().await.unwrap();
     }
 }

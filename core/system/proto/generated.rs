@@ -273,6 +273,10 @@ pub struct FeedDefinition {
     pub credential: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(string, tag = "7")]
     pub format: ::prost::alloc::string::String,
+    /// Sorted names and patterns. If there are any, the feed is shared: it records those databases
+    /// instead of `database`. This needs `SHARED_FEEDS_FEATURE_VERSION`.
+    #[prost(string, repeated, tag = "8")]
+    pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Lets another cluster send the webhook of a feed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -293,7 +297,8 @@ pub struct Acknowledgement {
     #[prost(uint64, optional, tag = "3")]
     pub token: ::core::option::Option<u64>,
 }
-/// Records for one feed. They stay hidden until an entry has their `end`.
+/// Records for one feed. They stay hidden until an entry has their `end`. The entries of a
+/// shared feed count numbers and bytes as if the feed were empty.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FeedRecords {
     #[prost(fixed64, tag = "1")]
@@ -345,6 +350,9 @@ pub struct RecordPart {
     pub is_last: bool,
     #[prost(bytes = "vec", tag = "8")]
     pub changes: ::prost::alloc::vec::Vec<u8>,
+    /// Set only in a shared feed.
+    #[prost(string, tag = "9")]
+    pub database: ::prost::alloc::string::String,
 }
 /// An applied entry, which can be replayed without the entries after it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

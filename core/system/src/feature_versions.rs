@@ -16,6 +16,8 @@ const OLDEST_FEATURE_VERSION: u32 = 1;
 pub const FIRST_FEATURE_VERSION: u32 = 1;
 /// From this feature version on, the entry that creates a database can also drop its old name.
 pub const RENAMES_FEATURE_VERSION: u32 = 2;
+/// From this feature version on, a feed can follow several databases.
+pub const SHARED_FEEDS_FEATURE_VERSION: u32 = 2;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -303,3 +303,37 @@ fn a_standby_replaces_a_killed_consumer() {
     all.kill(0);
     assert_eq!(all.members[1].as_mut().unwrap().ask("next"), "2");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_consumers_add_nothing_to_the_log_and_the_active_one_stays_active() {
+    /// It outlasts a consumer's lease.
+    const IDLE: Option<Duration> = Some(Duration::from_secs(11));
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::new(dir.path().join("n")).timeout(TEST_TIMEOUT);
+    let node = Node::open(config.clone()).await.unwrap();
+    let client = Node::open(config.through_socket(true)).await.unwrap();
+    create(&node).await;
+    node.create_feed("g", options()).await.unwrap();
+    let mut active = Vec::new();
+    let mut standbys = Vec::new();
+    for (name, first, second) in [("f", &node, &client), ("g", &client, &node)] {
+        active.push(first.feed(name).await.unwrap());
+        standbys.push(second.feed(name).await.unwrap());
+    }
+    let before = node.status().unwrap().applied_index;
+    assert_eq!(active[0].next(IDLE).await.unwrap(), None);
+    assert_eq!(node.status().unwrap().applied_index, before);
+
+    insert(&node, 1).await;
+    for feed in &active {
+        let commit = next(feed).await;
+        feed.ack(commit.position).await.unwrap();
+        feed.close().await;
+    }
+    insert(&node, 2).await;
+    for standby in &standbys {
+        assert_eq!(inserted(&next(standby).await), [2]);
+    }
+    client.close().await.unwrap();
+    node.close().await.unwrap();
+}

@@ -18,6 +18,7 @@ mod pending_commits;
 mod queued_writes;
 mod replication;
 mod runaway;
+mod shared_feeds;
 #[path = "../support/mod.rs"]
 mod support;
 mod versions;

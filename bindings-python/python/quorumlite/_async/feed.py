@@ -117,6 +117,7 @@ class AsyncFeedMethods(Handle[NativeNode]):
         snapshot: bool = False,
         max_bytes: int | None = None,
         webhook: Webhook | None = None,
+        databases: Sequence[str] | None = None,
     ) -> None:
         """Create a feed, which keeps each later change until it is acknowledged.
 
@@ -128,17 +129,21 @@ class AsyncFeedMethods(Handle[NativeNode]):
             snapshot: Start with the existing schema and rows.
             max_bytes: The feed is lost if its unacknowledged changes exceed this; 1 GiB by default.
             webhook: Where the cluster sends the changes. Such a feed has no other consumer.
+            databases: Names or patterns, such as ``"users/*"``, of the databases to follow instead
+                of ``main``, including future ones.
 
         Raises:
             ConfigError: An argument is invalid (``CONFIG_FEED``), or the feed exists with another
                 definition (``CONFIG_EXISTS``).
         """
-        if isinstance(tables, str):
-            raise TypeError(f"tables must be a list of names, such as [{tables!r}]")
+        for option, names in (("tables", tables), ("databases", databases)):
+            if isinstance(names, str):
+                raise TypeError(f"{option} must be a list of names, such as [{names!r}]")
         if not isinstance(webhook, Webhook | None):
             found = type(webhook).__name__
             raise TypeError(f"webhook must be quorumlite.Webhook(url), not {found}")
-        await run(_quorumlite.create_feed, self._native, name, tables, snapshot, max_bytes, webhook)
+        options = (tables, snapshot, max_bytes, webhook, databases)
+        await run(_quorumlite.create_feed, self._native, name, *options)
 
     def feed(self, name: str) -> Request[AsyncFeed]:
         """Open a consumer.

@@ -15,6 +15,8 @@ public struct Commit: Sendable, Hashable {
     public let snapshot: Bool
     /// The net changes, in an order in which they can be replayed.
     public let changes: [Change]
+    /// The database that has changed.
+    public let database: String
 }
 
 /// A change to one row, to the schema, or to a whole table. Rows omit virtual generated columns.
@@ -59,6 +61,7 @@ extension Commit {
         last = native.last
         snapshot = native.snapshot
         changes = native.changes.map { Change($0) }
+        database = native.database
     }
 }
 

@@ -118,6 +118,8 @@ extension Node {
     ///   - maxBytes: The limit on unacknowledged changes; 1 GiB by default. A feed that exceeds it
     ///     is lost.
     ///   - webhook: Where the cluster sends the changes. Without it, consume them with `feed`.
+    ///   - databases: Names or patterns of the databases to follow instead of `main`, including
+    ///     future ones.
     /// - Throws: `config` if the definition is invalid (`CONFIG_FEED`) or differs from the existing
     ///   one (`CONFIG_EXISTS`).
     public func createFeed(
@@ -125,12 +127,13 @@ extension Node {
         tables: [String]? = nil,
         snapshot: Bool = false,
         maxBytes: UInt64? = nil,
-        webhook: Webhook? = nil
+        webhook: Webhook? = nil,
+        databases: [String]? = nil
     ) async throws {
         try await detachable { [native] in
             try await native.createFeed(
                 name: name, tables: tables, snapshot: snapshot, maxBytes: maxBytes,
-                webhook: webhook?.native)
+                webhook: webhook?.native, databases: databases)
         }
     }
 

@@ -841,7 +841,8 @@ extension SnapshotProgress {
 public struct FeedInfo: Sendable, Hashable {
     /// The feed's name.
     public let name: String
-    /// The database whose changes the feed records.
+    /// The database to which the feed belongs. The feed records its changes, unless it has
+    /// `databases`.
     public let database: String
     /// The tables that the feed records. It is empty if the feed records all tables.
     public let tables: [String]
@@ -864,6 +865,9 @@ public struct FeedInfo: Sendable, Hashable {
     public let paused: Bool
     /// Why this node's last attempt to send the webhook failed, if it did.
     public let error: String?
+    /// The names and patterns of the databases that the feed follows instead of its own, if
+    /// any.
+    public let databases: [String]
 }
 
 extension FeedInfo {
@@ -880,6 +884,7 @@ extension FeedInfo {
         webhookUrl = native.webhookUrl
         paused = native.paused
         error = native.error
+        databases = native.databases
     }
 }
 

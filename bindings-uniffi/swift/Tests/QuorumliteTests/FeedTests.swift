@@ -31,6 +31,17 @@ final class FeedTests: NodeTestCase {
         XCTAssertEqual(indexes, [written.index])
     }
 
+    func testAFeedFollowsAPatternOfDatabases() async throws {
+        let node = try await standalone()
+        try await node.createFeed("f", databases: ["users/*"])
+        let ann = try await node.createDatabase("users/ann")
+        _ = try await ann.execute("CREATE TABLE t(v)")
+        let feed = try await node.feed("f")
+        let commit = try await feed.next()
+        XCTAssertEqual(commit?.database, "users/ann")
+        await feed.close()
+    }
+
     func testTheSizeLimitAndTheWebhookArePartOfTheDefinition() async throws {
         let node = try await standalone()
         let webhook = Webhook(url: "http://127.0.0.1:1/changes", format: .debezium)

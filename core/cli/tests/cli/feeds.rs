@@ -60,6 +60,20 @@ fn a_named_feed_is_created_consumed_and_dropped() {
 }
 
 #[test]
+fn a_feed_follows_a_pattern_of_databases() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path();
+    ask(dir, "CREATE TABLE t(a)");
+    let created =
+        outcome(&run(on("feeds", dir, "create all --databases u/* --databases main"), ""));
+    assert!(created.1.starts_with("all (all tables of main, u/*): lag 0"), "{created:?}");
+    ask(dir, "INSERT INTO t VALUES (1)");
+    let (mut child, lines) = changes(dir, "--feed all");
+    assert_eq!(next(&lines, &["op", "database"]), json!(["insert", "main"]));
+    assert_eq!(end(&mut child, Signal::SIGINT), Some(130));
+}
+
+#[test]
 fn a_temporary_feed_is_dropped_even_if_the_tool_is_killed() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path();

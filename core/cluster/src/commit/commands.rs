@@ -89,7 +89,10 @@ fn changed_by(action: &Action, id: RequestId) -> Result<Vec<Subject>> {
         Action::RevokeToken(name) => vec![Subject::Token(name.clone())],
         Action::CreateFeed(feed) => {
             let definition = codec::present(feed.definition.as_ref(), "a feed")?;
-            vec![Subject::Database(definition.database.clone()), Subject::Feed(feed.name.clone())]
+            let own =
+                [Subject::Database(definition.database.clone()), Subject::Feed(feed.name.clone())];
+            let is_shared = !definition.databases.is_empty();
+            own.into_iter().chain(is_shared.then_some(Subject::SharedFeeds)).collect()
         }
         Action::DropFeed(name) => vec![Subject::Feed(name.clone())],
         Action::Acknowledge(acknowledgement) => vec![Subject::Feed(acknowledgement.name.clone())],

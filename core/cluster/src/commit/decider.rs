@@ -22,7 +22,7 @@ use quorumlite_system::{Lookup, Lookups, RENAMES_FEATURE_VERSION, feeds};
 
 use super::UPLOAD_TIME;
 use super::gates::{Entered, Gates, Mode, Subject, Subjects, exclusive};
-use super::records::RecordDeriver;
+use super::records::{Derived, RecordDeriver};
 use crate::codec;
 use crate::proto::{AppendedCommits, CommitRequest, CommitResponse};
 use crate::replica::Replica;
@@ -84,7 +84,7 @@ impl Decider {
         let is_chunk = request.id == 0;
         within(timeout_ms, async {
             consensus.leadership.check_leader()?;
-            let entered = self.gates.enter(changed_databases(&request)).await;
+            let entered = self.gates.enter(first_subjects(&request)).await;
             let term = self.current_term().await?;
             let decision = self.detach(self.clone().decide(request, term, entered)).await?;
             // The lease still exists after a refusal, or if the commits were too large to pass on.
@@ -135,11 +135,12 @@ impl Decider {
 
         request.changes.retain(|change| change.state.is_some());
         let is_chunk = first.as_ref().is_some_and(|first| first.is_chunk);
-        let records = if is_chunk || request.changes.is_empty() {
-            Vec::new()
-        } else {
-            self.records.derive(term, &request.database, &request.changes).await?
-        };
+        let Derived { records, entered: _records_entered } =
+            if is_chunk || request.changes.is_empty() {
+                Derived::default()
+            } else {
+                self.records.derive(term, &request.database, &request.changes, &self.gates).await?
+            };
 
         let _also_entered = self.gates.enter(other_subjects(&request, &receipts)).await;
         if let Some(refusal) = self.find_refusal(&request, receipts).await? {
@@ -396,10 +397,14 @@ fn refused(refusal: Error, index: u64) -> CommitResponse {
     CommitResponse { index, refusal: Some((&refusal).into()) }
 }
 
-/// The gates of the database of `request`, and of those that it renames.
-fn changed_databases(request: &CommitRequest) -> Subjects {
+/// The gates of the database of `request`, of those that it renames, and of the feeds that may
+/// follow them.
+fn first_subjects(request: &CommitRequest) -> Subjects {
     let renamed = old_names(&request.changes).map(|drop| &drop.database);
-    exclusive(once(&request.database).chain(renamed).cloned().map(Subject::Database))
+    let mut subjects =
+        exclusive(once(&request.database).chain(renamed).cloned().map(Subject::Database));
+    subjects.insert(Subject::SharedFeeds, Mode::Shared);
+    subjects
 }
 
 /// The drops that come with the renames among `changes`.

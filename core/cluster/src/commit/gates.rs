@@ -14,8 +14,13 @@ use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 /// A part of the replicated state. Gates are entered in this order, which rules out deadlocks.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Subject {
-    /// Its pages, keys and outbox writes, and the numbers of its feeds' records.
+    /// Its pages, keys and outbox writes, and the numbers of its own feeds' records.
     Database(String),
+    /// Which shared feeds exist. Every commit depends on that, whatever its database.
+    SharedFeeds,
+    /// The ends of all shared feeds. A commit that adds all its records at once shares this gate,
+    /// because those need no particular place. One that stages records does not.
+    SharedRecords,
     /// Which of its request IDs may still commit. Each ID belongs to one database otherwise.
     Client(u128),
     /// Its existence and its acknowledged position.
@@ -46,7 +51,7 @@ pub(crate) struct Entered {
 }
 
 impl Gates {
-    /// The caller may hold only the gate of a database, and must then not name one.
+    /// The caller may hold only gates that come before all of `subjects`.
     pub(crate) async fn enter(&self, subjects: Subjects) -> Entered {
         let mut entered = Entered::default();
         for (subject, mode) in subjects {

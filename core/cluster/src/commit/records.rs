@@ -16,13 +16,17 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_changes::{RecordWriter, TableMap};
 use quorumlite_consensus::{not_ready, with_callback};
 use quorumlite_pages::proto::{CHUNK_BYTES, Change};
+use quorumlite_pages::store::Store;
 use quorumlite_pages::{MAIN, Pages, check_name};
+use quorumlite_system::SHARED_FEEDS_FEATURE_VERSION;
 use quorumlite_system::feeds::{self, FeedState, RECORD_OVERHEAD};
 use quorumlite_system::proto::{
     Commits, CreateFeed, FeedRecords, RecordPart, RecordsEnd, StoredFeed,
 };
+use tokio::sync::OnceCell;
 
 use super::UPLOAD_TIME;
+use super::gates::{Entered, Gates, Mode, Subject, Subjects};
 use crate::codec;
 use crate::replica::Replica;
 
@@ -41,6 +45,14 @@ pub(super) struct RecordDeriver {
 struct KnownMap {
     version: u64,
     map: TableMap,
+}
+
+/// The records that must be in the entry of a commit.
+#[derive(Default)]
+pub(super) struct Derived {
+    pub(super) records: Vec<FeedRecords>,
+    /// Must be held until that entry is applied.
+    pub(super) entered: Entered,
 }
 
 /// Appends records ahead of their commit.
@@ -69,20 +81,22 @@ impl RecordDeriver {
         Arc::new(RecordDeriver { replica: replica.clone(), maps: Mutex::default() })
     }
 
-    /// The records that must be in the entry of `changes`, which continue the applied state.
+    /// The records of `changes`, which continue the applied state.
     pub(super) async fn derive(
         self: &Arc<Self>,
         term: u64,
         database: &str,
         changes: &[Change],
-    ) -> Result<Vec<FeedRecords>> {
+        gates: &Gates,
+    ) -> Result<Derived> {
         let feeds = self.replica.consensus.system_database().feeds_of(database);
         let known = self.maps.lock().remove(database);
         if feeds.is_empty()
             || InjectedBug::LoseChange.is_active() && changes[0].base_version.is_multiple_of(8)
         {
-            return Ok(Vec::new());
+            return Ok(Derived::default());
         }
+        let has_shared_feed = feeds.iter().any(FeedState::is_shared);
         let deriver = self.clone();
         let name = database.to_owned();
         let changes = changes.to_vec();
@@ -107,7 +121,7 @@ impl RecordDeriver {
                     InjectedBug::RepeatChange.is_active() && last.version.is_multiple_of(8);
                 let count = recorder.feeds.len();
                 for at in (0..count).chain(0..if repeats { count } else { 0 }) {
-                    recorder.record(at, |wanted, emit| {
+                    recorder.record(at, &name, |wanted, emit| {
                         difference.changes(old, new, wanted, &mut |row| check_time().and(emit(row)))
                     })?;
                 }
@@ -124,7 +138,7 @@ impl RecordDeriver {
             match (derived, recorder.fault.take()) {
                 (_, Some(fault)) => return Err(fault),
                 (Ok(()), _) => {
-                    if let Some(map) = map {
+                    if let Some(map) = map.filter(|_| last.exists()) {
                         deriver.maps.lock().insert(name, KnownMap { version: last.version, map });
                     }
                 }
@@ -137,7 +151,21 @@ impl RecordDeriver {
             }
             Ok(recorder.finish().filter(|records| records.end.is_some_and(has_news)).collect())
         };
-        with_callback(derive, |records| self.stage(term, database, records)).await
+        let enter = |mode| {
+            let subject = has_shared_feed.then_some((Subject::SharedRecords, mode));
+            gates.enter(Subjects::from_iter(subject))
+        };
+        let staging = OnceCell::new();
+        let stage = |records| async {
+            staging.get_or_init(|| enter(Mode::Exclusive)).await;
+            self.stage(term, database, records).await
+        };
+        let records = with_callback(derive, stage).await?;
+        let entered = match staging.into_inner() {
+            Some(entered) => entered,
+            None => enter(Mode::Shared).await,
+        };
+        Ok(Derived { records, entered })
     }
 
     /// Whether the current pages of `database` are gone, so that no other leader could read them
@@ -165,34 +193,24 @@ impl RecordDeriver {
         if let Err(refusal) = check_name(&database) {
             return Ok(Err(refusal));
         }
+        let feature_version = consensus.system_database().applied().feature_version();
+        if feed.is_shared() && feature_version < SHARED_FEEDS_FEATURE_VERSION {
+            return Err(not_ready(
+                "a feed can follow several databases only once all members have been upgraded",
+            ));
+        }
         let derive = move |stage: Stage<'_>| {
-            let local = |error: Error| not_ready(error.message());
             let store = consensus.store();
             let mut recorder = Recorder::new(vec![feed.clone()], true, stage);
-            let (mut pages, state) = store.snapshot(&feed.database).map_err(local)?.unzip();
-            if state.unwrap_or_default().version != store.state(&feed.database).version {
-                return Err(not_ready("the leader's file of the database is behind: retry later"));
-            }
-            let mut record = || {
-                if pages.is_none() && feed.database != MAIN {
-                    return Err(feeds::invalid(format!("no such database: {}", feed.database)));
+            let databases = match feed.is_shared() {
+                false => vec![feed.database.clone()],
+                true if feed.snapshot => {
+                    store.select(&feed.databases).into_iter().map(|(name, _)| name).collect()
                 }
-                let pages = pages.as_mut();
-                let lists = pages.filter(|_| !feed.tables.is_empty());
-                let map = lists.map(|pages| TableMap::scan(pages)).transpose()?.unwrap_or_default();
-                match feed.tables.iter().find(|table| !map.has_table(table)) {
-                    Some(table) => Err(feeds::invalid(format!(
-                        "no such table: {table}. A feed cannot list views, shadow tables or \
-                         internal tables"
-                    ))),
-                    None => Ok(()),
-                }
+                true => Vec::new(),
             };
-            let recorded = record().and_then(|()| match pages.as_mut().filter(|_| feed.snapshot) {
-                Some(pages) => recorder
-                    .record(0, |wanted, emit| quorumlite_changes::snapshot(pages, wanted, emit)),
-                None => Ok(()),
-            });
+            let recorded =
+                databases.iter().try_for_each(|name| record_existing(store, name, &mut recorder));
             match (recorded, recorder.fault.take()) {
                 (_, Some(fault)) => Err(fault),
                 (Err(error), _) if error.retryable() => Err(error),
@@ -219,13 +237,46 @@ impl RecordDeriver {
     }
 }
 
+/// Checks the definition of the new feed in `recorder` against `database`, and records its snapshot.
+///
+/// # Errors
+/// A retryable one for a fault of this leader, and otherwise a refusal.
+fn record_existing(store: &Store, database: &str, recorder: &mut Recorder<'_>) -> Result<()> {
+    let feed = &recorder.feeds[0].feed;
+    let snapshot = store.snapshot(database).map_err(|error| not_ready(error.message()))?;
+    let (mut pages, state) = snapshot.unzip();
+    if state.unwrap_or_default().version != store.state(database).version {
+        return Err(not_ready("the leader's file of the database is behind: retry later"));
+    }
+    if pages.is_none() && database != MAIN {
+        return Err(feeds::invalid(format!("no such database: {database}")));
+    }
+    if !feed.is_shared() && !feed.tables.is_empty() {
+        let map =
+            pages.as_mut().map(|pages| TableMap::scan(pages)).transpose()?.unwrap_or_default();
+        if let Some(table) = feed.tables.iter().find(|table| !map.has_table(table)) {
+            return Err(feeds::invalid(format!(
+                "no such table: {table}. A feed cannot list views, shadow tables or internal tables"
+            )));
+        }
+    }
+    let Some(mut pages) = pages.filter(|_| feed.snapshot) else { return Ok(()) };
+    recorder
+        .record(0, database, |wanted, emit| quorumlite_changes::snapshot(&mut pages, wanted, emit))
+}
+
 fn has_news(end: RecordsEnd) -> bool {
     end.is_lost || end.last >= end.first
 }
 
 impl<'a> Recorder<'a> {
     fn new(feeds: Vec<FeedState>, is_snapshot: bool, stage: Stage<'a>) -> Recorder<'a> {
-        let recording = |feed: FeedState| {
+        let recording = |mut feed: FeedState| {
+            // Each replica moves these records to the end of the feed.
+            if feed.is_shared() {
+                feed.position = feed.start;
+                feed.total_bytes = 0;
+            }
             let last = feed.position - feed.start;
             let total_bytes = feed.total_bytes;
             let end = RecordsEnd { first: last + 1, last, total_bytes, ..RecordsEnd::default() };
@@ -234,11 +285,12 @@ impl<'a> Recorder<'a> {
         Recorder { feeds: feeds.into_iter().map(recording).collect(), stage, bytes: 0, fault: None }
     }
 
-    /// Adds a commit to the feed `at`. `derive` gets the choice of tables, and a sink for their
-    /// changes.
+    /// Adds a commit of `database` to the feed `at`. `derive` gets the choice of tables, and a sink
+    /// for their changes.
     fn record(
         &mut self,
         at: usize,
+        database: &str,
         derive: impl FnOnce(
             &dyn Fn(&str) -> bool,
             &mut dyn FnMut(RowChange) -> Result<()>,
@@ -252,23 +304,24 @@ impl<'a> Recorder<'a> {
             tables.is_empty() || tables.iter().any(|table| table.eq_ignore_ascii_case(name))
         };
         let derived = derive(&wanted, &mut |change| match self.feeds[at].writer.push(&change) {
-            Some(record) => self.add(at, &record, false),
+            Some(record) => self.add(at, database, &record, false),
             None => Ok(()),
         });
         let added = derived.and_then(|()| match self.feeds[at].writer.finish() {
-            Some(record) => self.add(at, &record, true),
+            Some(record) => self.add(at, database, &record, true),
             None => Ok(()),
         });
         if self.feeds[at].end.is_lost { Ok(()) } else { added }
     }
 
     /// Fails if the feed is lost, or the record cannot be staged.
-    fn add(&mut self, at: usize, record: &[u8], is_last: bool) -> Result<()> {
+    fn add(&mut self, at: usize, database: &str, record: &[u8], is_last: bool) -> Result<()> {
         let Recording { feed, end, is_snapshot, .. } = &mut self.feeds[at];
         end.last += 1;
         end.total_bytes += (record.len() + RECORD_OVERHEAD) as u64;
         let RecordsEnd { first, last: number, total_bytes, .. } = *end;
         let is_snapshot = *is_snapshot;
+        let database = if feed.is_shared() { database } else { "" };
         if feed.bytes + total_bytes - feed.total_bytes > feed.max_bytes {
             self.feeds[at].lose();
             return Err(feeds::lost(&self.feeds[at].feed.name));
@@ -292,7 +345,7 @@ impl<'a> Recorder<'a> {
             }
             let continues = (part as usize + 1) * PART_BYTES < record.len();
             let changes = changes.to_vec();
-            self.bytes += changes.len() + RECORD_OVERHEAD;
+            self.bytes += changes.len() + database.len() + RECORD_OVERHEAD;
             let part = RecordPart {
                 number,
                 part,
@@ -302,6 +355,7 @@ impl<'a> Recorder<'a> {
                 is_snapshot,
                 is_last,
                 changes,
+                database: database.to_owned(),
             };
             self.feeds[at].parts.push(part);
         }

@@ -19,7 +19,7 @@ use quorumlite_system::feeds::{self, FeedState};
 
 use crate::replica::Replica;
 use crate::routing::Caller;
-use crate::webhook::{Endpoint, Request, WebhookOptions};
+use crate::webhook::{Endpoint, Origin, Request, WebhookOptions};
 use crate::writes::Writes;
 
 /// The stored size of a batch, unless one record is larger. All members must use the same value.
@@ -34,6 +34,7 @@ pub(super) struct Sender {
     pub name: String,
     /// Distinguishes the feed from a later one with the same name.
     pub start: u64,
+    pub is_shared: bool,
     pub webhook: Webhook,
     pub options: WebhookOptions,
     pub replica: Arc<Replica>,
@@ -161,6 +162,7 @@ impl Sender {
             "{cluster}_{}_{first}_{last}",
             String::from_iter(self.name.bytes().map(escape))
         );
-        Ok(Some((endpoint.request(&id, &cluster, &self.name, &commits)?, last)))
+        let origin = Origin { cluster: &cluster, feed: &self.name, is_shared: self.is_shared };
+        Ok(Some((endpoint.request(&id, origin, &commits)?, last)))
     }
 }

@@ -98,6 +98,7 @@ impl Webhooks {
             let sender = Arc::new(Sender {
                 name: feed.name.clone(),
                 start: feed.start,
+                is_shared: feed.is_shared(),
                 webhook: webhook.clone(),
                 options: self.options.clone(),
                 replica: self.replica.clone(),

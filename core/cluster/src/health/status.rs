@@ -211,6 +211,7 @@ impl Reporter {
             error: self.webhooks.error(&feed.name),
             name: quorumlite_system::feeds::short_name(&feed.name).to_owned(),
             database: feed.database,
+            databases: feed.databases,
             tables: feed.tables,
             position: feed.position,
             acknowledged: feed.acknowledged,

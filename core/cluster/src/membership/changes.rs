@@ -42,6 +42,7 @@ impl MembershipService {
         if self.replica.removed().is_some() {
             return Ok(());
         }
+        self.replica.check_majority(deadline)?;
         let members = match self.members_on_leader(deadline).await {
             Err(_) if self.replica.removed().is_some() => return Ok(()),
             members => members?,

@@ -10,21 +10,23 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use quorumlite_base::changes::{ChangeOp, Commit, WebhookFormat};
 use quorumlite_base::value::Value;
 
+use super::options::Origin;
+
 pub(super) fn encode(
     format: WebhookFormat,
-    cluster: &str,
-    feed: &str,
+    origin: Origin<'_>,
     commits: &[Commit],
 ) -> Result<Vec<u8>> {
     let mut json = Json(Vec::new());
     match format {
-        WebhookFormat::Rqlite => rqlite(&mut json, cluster, feed, commits)?,
-        WebhookFormat::Debezium => debezium(&mut json, cluster, feed, commits)?,
+        WebhookFormat::Rqlite => rqlite(&mut json, origin, commits)?,
+        WebhookFormat::Debezium => debezium(&mut json, origin, commits)?,
     }
     Ok(json.0)
 }
 
-fn rqlite(json: &mut Json, cluster: &str, feed: &str, commits: &[Commit]) -> Result<()> {
+fn rqlite(json: &mut Json, origin: Origin<'_>, commits: &[Commit]) -> Result<()> {
+    let Origin { cluster, feed, is_shared } = origin;
     json.open(b'{');
     json.key("service_id")?.text(feed)?;
     json.key("node_id")?.text(cluster)?;
@@ -38,6 +40,9 @@ fn rqlite(json: &mut Json, cluster: &str, feed: &str, commits: &[Commit]) -> Res
         json.key("commit_timestamp")?.literal(time.as_millis())?;
         json.key("last")?.literal(commit.last)?;
         json.key("snapshot")?.literal(commit.snapshot)?;
+        if is_shared {
+            json.key("database")?.text(&commit.database)?;
+        }
         json.key("events")?.open(b'[');
         for change in &commit.changes {
             json.open(b'{');
@@ -65,7 +70,8 @@ fn rqlite(json: &mut Json, cluster: &str, feed: &str, commits: &[Commit]) -> Res
     Ok(())
 }
 
-fn debezium(json: &mut Json, cluster: &str, feed: &str, commits: &[Commit]) -> Result<()> {
+fn debezium(json: &mut Json, origin: Origin<'_>, commits: &[Commit]) -> Result<()> {
+    let Origin { cluster, feed, is_shared } = origin;
     json.open(b'[');
     for commit in commits {
         let time = commit.time.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -108,6 +114,9 @@ fn debezium(json: &mut Json, cluster: &str, feed: &str, commits: &[Commit]) -> R
             json.key("ts_ms")?.literal(time.as_millis())?;
             json.key("snapshot")?.text(if commit.snapshot { "true" } else { "false" })?;
             json.key("db")?.text(cluster)?;
+            if is_shared {
+                json.key("database")?.text(&commit.database)?;
+            }
             json.key("table")?.text(&change.table)?;
             json.key("sequence")?.text(&format!(r#"["{}","{order}"]"#, commit.position))?;
             json.key("log_index")?.literal(commit.index)?;

@@ -14,7 +14,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 
 use super::body;
-use super::options::WebhookOptions;
+use super::options::{Origin, WebhookOptions};
 use super::signature::Signer;
 use quorumlite_transport::http_client::{self, Failure};
 
@@ -75,11 +75,10 @@ impl Endpoint {
     pub(crate) fn request(
         &self,
         id: &str,
-        cluster: &str,
-        feed: &str,
+        origin: Origin<'_>,
         commits: &[Commit],
     ) -> Result<Request, Failure> {
-        let body = body::encode(self.webhook.format, cluster, feed, commits)?;
+        let body = body::encode(self.webhook.format, origin, commits)?;
         let timestamp = env::wall_clock().duration_since(UNIX_EPOCH)?.as_secs();
         let mut request = self
             .client

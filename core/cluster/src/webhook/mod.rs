@@ -13,4 +13,4 @@ mod signature;
 
 pub use endpoint::validate;
 pub(crate) use endpoint::{Endpoint, Request, validate_options};
-pub(crate) use options::WebhookOptions;
+pub(crate) use options::{Origin, WebhookOptions};

@@ -3,7 +3,7 @@
 use quorumlite_base::changes::{Commit, Webhook};
 use quorumlite_base::error::{Error, Result};
 
-use super::options::WebhookOptions;
+use super::options::{Origin, WebhookOptions};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -27,13 +27,7 @@ impl Endpoint {
         Err(unsupported().into())
     }
 
-    pub(crate) fn request(
-        &self,
-        _: &str,
-        _: &str,
-        _: &str,
-        _: &[Commit],
-    ) -> Result<Request, Failure> {
+    pub(crate) fn request(&self, _: &str, _: Origin<'_>, _: &[Commit]) -> Result<Request, Failure> {
         match *self {}
     }
 }

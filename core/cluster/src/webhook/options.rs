@@ -1,4 +1,5 @@
-//! [`WebhookOptions`]: the webhook settings of one node, which are never replicated.
+//! [`WebhookOptions`]: the webhook settings of one node, which are never replicated, and
+//! the [`Origin`] of a request.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,4 +24,16 @@ impl fmt::Debug for WebhookOptions {
             .field("key", &self.key)
             .finish()
     }
+}
+
+/// What a request says about the feed from which it comes.
+#[derive(Clone, Copy)]
+#[cfg_attr(not(feature = "webhooks"), allow(dead_code))]
+pub(crate) struct Origin<'a> {
+    /// The cluster's ID.
+    pub(crate) cluster: &'a str,
+    /// The feed's full name.
+    pub(crate) feed: &'a str,
+    /// The feed follows several databases, so each commit names its own.
+    pub(crate) is_shared: bool,
 }

@@ -38,7 +38,7 @@ pub struct Grant {
 }
 
 /// The sender of a request. The server adds this extension on routes that require `ui` or `status`,
-/// and on the list of databases.
+/// on those of feeds, and on the list of databases.
 #[derive(Clone)]
 pub struct Caller {
     pub user: Option<String>,

@@ -75,7 +75,10 @@ impl Admission {
         if reservation.is_some() {
             DefaultBodyLimit::disable().apply(&mut request);
         }
-        if is_list || [UI, STATUS].contains(&endpoint.required) {
+        let is_about_feed = endpoint.path.starts_with("/api/feeds/");
+        let is_about_webhook = endpoint.path.starts_with("/api/webhooks/");
+        if is_list || is_about_feed || is_about_webhook || [UI, STATUS].contains(&endpoint.required)
+        {
             request.extensions_mut().insert(self.auth.caller(&grant));
         }
 

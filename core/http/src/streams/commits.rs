@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use axum::Extension;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
@@ -10,13 +11,14 @@ use futures_util::{StreamExt, stream};
 use quorumlite::{Change, Commit, Error, ErrorCode, Node, Value};
 use serde_json::json;
 
-use super::feeds::find;
+use super::feeds::{check_access, check_scope, find};
 use super::sse::{self, begin_object, write_array, write_row};
 use crate::cluster::catch_up;
 use crate::databases;
 use crate::error::ApiError;
 use crate::flags::{Flags, PathParameter};
 use crate::json::unix_ms;
+use crate::security::auth::Caller;
 use crate::sql::values::{Conversion, Encoder};
 use crate::state::AppState;
 
@@ -27,11 +29,13 @@ const READ_TIMEOUT: Duration = Duration::from_secs(15);
 /// `GET /api/feeds/{name}/changes`.
 pub async fn changes(
     State(state): State<AppState>,
+    Extension(caller): Extension<Caller>,
     PathParameter(name): PathParameter,
     flags: Flags,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let node = databases::choose(&state, &flags).await?;
+    check_access(&caller, &node, &name, &flags).await?;
     let after = match sse::last_event_id(&headers)?.or(flags.get("after")) {
         Some(text) => text.parse().map_err(|_| ApiError::bad_request("invalid feed position"))?,
         None => {
@@ -40,7 +44,7 @@ pub async fn changes(
         }
     };
     let encoder = Encoder::new(&flags, &state.options);
-    let mut cursor = Cursor { node, name, after, may_skip: flags.has("skip"), encoder };
+    let mut cursor = Cursor { node, caller, name, after, may_skip: flags.has("skip"), encoder };
     // An error status, unlike the end of a stream, stops a browser from reconnecting.
     let first = cursor.read(Duration::ZERO).await?;
     let rest = stream::unfold(Some(cursor), |cursor| async move {
@@ -56,6 +60,7 @@ pub async fn changes(
 
 struct Cursor {
     node: Node,
+    caller: Caller,
     name: String,
     /// The last position that was sent or skipped.
     after: u64,
@@ -72,6 +77,9 @@ impl Cursor {
             Err(error) => return Ok(vec![self.skip(error)?]),
         };
         let Some(last) = commits.last() else { return Ok(Vec::new()) };
+        // Another feed may have got the name since the stream began.
+        let is_foreign = |commit: &Commit| commit.database != self.node.database_name();
+        check_scope(&self.caller, commits.iter().any(is_foreign))?;
         self.after = last.position;
         let encoder = self.encoder;
         sse::offload(move || commits.iter().map(|commit| encode(commit, encoder)).collect()).await
@@ -99,6 +107,7 @@ fn encode(commit: &Commit, encoder: Encoder) -> Event {
         "time_ms": unix_ms(commit.time),
         "last": commit.last,
         "snapshot": commit.snapshot,
+        "database": commit.database,
     });
     let mut out = Vec::new();
     begin_object(&mut out, &head);

@@ -2,6 +2,9 @@
 //!
 //! A webhook makes the leader send data to any URL. Feeds with one therefore have their own routes,
 //! which need the permission `all`.
+//!
+//! A permission for `main` does not cover the databases that its feeds follow. So a user who is
+//! limited to some databases cannot use a feed that has `databases`.
 
 use axum::Extension;
 use axum::body::Bytes;
@@ -27,6 +30,7 @@ struct FeedBody {
     snapshot: bool,
     max_bytes: Option<u64>,
     webhook: Option<WebhookBody>,
+    databases: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]
@@ -57,36 +61,44 @@ pub async fn list_feeds(
 /// `PUT /api/feeds/{name}` and `PUT /api/webhooks/{name}`.
 pub async fn create_feed<const IS_WEBHOOK: bool>(
     State(state): State<AppState>,
+    Extension(caller): Extension<Caller>,
     PathParameter(name): PathParameter,
     flags: Flags,
     body: Bytes,
 ) -> Result<(), ApiError> {
     let options = feed_options(&body)?;
     check_route(options.webhook.is_some() == IS_WEBHOOK)?;
+    check_scope(&caller, options.databases.is_some())?;
     Ok(databases::choose(&state, &flags).await?.create_feed(&name, options).await?)
 }
 
 /// `DELETE /api/feeds/{name}` and `DELETE /api/webhooks/{name}`.
 pub async fn drop_feed<const IS_WEBHOOK: bool>(
     State(state): State<AppState>,
+    Extension(caller): Extension<Caller>,
     PathParameter(name): PathParameter,
     flags: Flags,
 ) -> Result<(), ApiError> {
     let node = databases::choose(&state, &flags).await?;
     catch_up(&node, &flags).await?;
-    check_route(find(&node, &name)?.webhook_url.is_some() == IS_WEBHOOK)?;
+    let feed = find(&node, &name)?;
+    check_route(feed.webhook_url.is_some() == IS_WEBHOOK)?;
+    check_scope(&caller, !feed.databases.is_empty())?;
     Ok(node.drop_feed(&name).await?)
 }
 
 /// `POST /api/feeds/{name}/ack`. The node rejects a feed that has a webhook.
 pub async fn ack_feed(
     State(state): State<AppState>,
+    Extension(caller): Extension<Caller>,
     PathParameter(name): PathParameter,
     flags: Flags,
     body: Bytes,
 ) -> Result<(), ApiError> {
     let AckBody { position } = parse(&body)?;
-    Ok(databases::choose(&state, &flags).await?.ack_feed(&name, position).await?)
+    let node = databases::choose(&state, &flags).await?;
+    check_access(&caller, &node, &name, &flags).await?;
+    Ok(node.ack_feed(&name, position).await?)
 }
 
 /// `POST /api/webhooks/{name}/resume`.
@@ -107,9 +119,33 @@ pub(super) fn find(node: &Node, name: &str) -> Result<FeedInfo, Error> {
     })
 }
 
+/// Fails if `caller` may not use the existing feed `name`.
+pub(super) async fn check_access(
+    caller: &Caller,
+    node: &Node,
+    name: &str,
+    flags: &Flags,
+) -> Result<(), ApiError> {
+    if caller.databases.is_none() {
+        return Ok(());
+    }
+    catch_up(node, flags).await?;
+    Ok(check_scope(caller, !find(node, name)?.databases.is_empty())?)
+}
+
+/// Fails if `caller` is limited to some databases, and a feed `follows_others` than its own.
+pub(super) fn check_scope(caller: &Caller, follows_others: bool) -> Result<(), Error> {
+    if follows_others && caller.databases.is_some() {
+        let message = "this feed follows other databases than its own: use it as a user who is \
+                       not limited to some databases";
+        return Err(Error::new(ErrorCode::ForbiddenDatabase, message));
+    }
+    Ok(())
+}
+
 fn feed_options(body: &[u8]) -> Result<FeedOptions, ApiError> {
-    let FeedBody { tables, snapshot, max_bytes, webhook } = parse(body)?;
-    let mut options = FeedOptions { tables, snapshot, max_bytes, webhook: None };
+    let FeedBody { tables, snapshot, max_bytes, webhook, databases } = parse(body)?;
+    let mut options = FeedOptions { tables, snapshot, max_bytes, webhook: None, databases };
     if let Some(WebhookBody { url, credential, format }) = webhook {
         let format = format.map(|name| name.parse::<WebhookFormat>()).transpose()?;
         options.webhook = Some(Webhook { url, credential, format: format.unwrap_or_default() });

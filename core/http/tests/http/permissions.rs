@@ -223,3 +223,33 @@ async fn a_user_with_databases_reaches_no_others() {
     assert!(ann.query("SELECT a FROM t WHERE a LIKE '%bob%'", ()).await.unwrap().is_empty());
     server.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_feed_of_main_does_not_lead_a_limited_user_to_other_databases() {
+    let users = json!([
+        {"username": "ann", "password": "pw", "perms": ["all"], "databases": ["main"]},
+        {"username": "root", "password": "pw", "perms": ["query", "execute"]},
+    ]);
+    let server = Server::with_users(&users.to_string(), |config| config).await;
+    server.node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let request = |user: &str, method: &str, path: &str| {
+        server.request(method, &format!("/api/feeds/f{path}")).user(&format!("{user}:pw"))
+    };
+    let definition = json!({"databases": ["bob/*"]}).to_string();
+    assert_eq!(request("root", "PUT", "").body(definition.clone()).send().await.status, 200);
+    let bob = server.node.create_database("bob/notes", None).await.unwrap();
+    bob.execute("CREATE TABLE t(a)", ()).await.unwrap();
+
+    for (method, path, body) in [
+        ("PUT", "", definition),
+        ("GET", "/changes?after=0", String::new()),
+        ("POST", "/ack", json!({"position": 1}).to_string()),
+        ("DELETE", "", String::new()),
+    ] {
+        let reply = request("ann", method, path).body(body).send().await;
+        assert_eq!(reply.header("x-quorumlite-code"), Some("FORBIDDEN_DATABASE"), "{method}");
+    }
+    let mut changes = crate::event_streams::Events::open(request("root", "GET", "/changes")).await;
+    assert_eq!(changes.expect("commit").await.data["database"], "bob/notes");
+    server.close().await;
+}

@@ -22,8 +22,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::catalog;
-use super::fetcher::{Batch, Fetcher, LOCK_TTL};
-use super::reader::RETRY_DELAY;
+use super::fetcher::{Batch, Fetcher, LOCK_TTL, renewed_while_busy};
 use super::source::FeedSource;
 use crate::api::lock::{Lock, LockOptions, Queues, release_abandoned, try_lock};
 use crate::backend::Backend;
@@ -59,11 +58,10 @@ struct Delivery {
 }
 
 impl Delivery {
-    /// Whether the batch has commits that the next renewal of its lock will release.
-    fn is_paused(&self) -> bool {
-        self.batch
-            .as_ref()
-            .is_some_and(|batch| !batch.commits.is_empty() && !batch.lock.has_ended())
+    /// The lock of the batch, if that has commits that the next renewal will release.
+    fn awaited_lock(&self) -> Option<Arc<Lock>> {
+        let batch = self.batch.as_ref()?;
+        (!batch.commits.is_empty() && !batch.lock.has_ended()).then(|| batch.lock.clone())
     }
 
     fn pop(&mut self, name: &str) -> Result<Option<Commit>> {
@@ -92,9 +90,9 @@ impl Feed {
         // Try before returning, so that the consumer that opens first is the active one.
         let options = LockOptions { ttl: Some(LOCK_TTL), timeout: None };
         let lock = try_lock(&node, &feeds::lock_name(&name), options).await?;
-        let lock = lock.map(Lock::accepting_late_renewals);
-        let token = lock.as_ref().map(|lock| lock.token());
         let feed = FeedSource::new(&node, id)?;
+        let lock = lock.map(|lock| renewed_while_busy(lock, &feed));
+        let token = lock.as_ref().map(|lock| lock.token());
         let (batches, receiver) = mpsc::channel(1);
         let mut fetcher = Fetcher { node: node.clone(), queues, feed: feed.clone(), batches, lock };
         let consumer = Consumer {
@@ -156,8 +154,9 @@ impl Feed {
             if let Some(commit) = self.pop()? {
                 return Ok(commit);
             }
-            if self.0.delivery.lock().is_paused() {
-                env::sleep(RETRY_DELAY).await;
+            let awaited = self.0.delivery.lock().awaited_lock();
+            if let Some(lock) = awaited {
+                lock.renewed().await;
                 continue;
             }
             let Some(batch) = batches.recv().await else {

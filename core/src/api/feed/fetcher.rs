@@ -1,11 +1,16 @@
 //! [`Fetcher`]: the task that acquires a feed's lock and, while it holds it, reads records ahead of
 //! the consumer. The apply thread wakes it when a feed changes.
+//!
+//! The lock matters only while the feed has unacknowledged records. So an idle consumer lets its
+//! lease expire, and renews it at the next record, which succeeds unless another has taken the lock.
+//! A standby leaves it time for that.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorumlite_base::boxed::boxed;
 use quorumlite_base::changes::Commit;
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, Result};
@@ -14,13 +19,14 @@ use tokio::sync::mpsc;
 
 use super::reader::RETRY_DELAY;
 use super::source::FeedSource;
-use crate::api::lock::{Lock, LockOptions, Queues, lock};
+use crate::api::lock::{Lock, LockOptions, Queues, lock, wait_until_free};
 use crate::backend::{Backend, Route};
 
 /// A standby takes over at most this long after the active consumer has died.
 pub(super) const LOCK_TTL: Duration = Duration::from_secs(10);
-/// A standby repeats its request for the lock after this time.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a standby waits for the active consumer to renew its lease, once there are records. It
+/// is longer than the interval of renewals.
+const RENEWAL_TIME: Duration = Duration::from_secs(3);
 
 /// Consecutive commits, which may be delivered only while `lock` is held.
 pub(super) struct Batch {
@@ -59,7 +65,7 @@ impl Fetcher {
         loop {
             let lock = match self.lock.clone() {
                 Some(lock) => lock,
-                None => self.acquire().await?.accepting_late_renewals(),
+                None => renewed_while_busy(self.acquire().await?, &self.feed),
             };
             self.lock = Some(lock.clone());
             tokio::select! {
@@ -77,7 +83,12 @@ impl Fetcher {
             if let Route::Local(node) = self.node.route() {
                 node.core()?.replica.check_running()?;
             }
-            let options = LockOptions { ttl: Some(LOCK_TTL), timeout: Some(LOCK_TIMEOUT) };
+            self.feed.lag(true).await?;
+            wait_until_free(&self.node, &name, RENEWAL_TIME).await?;
+            if self.feed.lag(false).await? == 0 {
+                continue;
+            }
+            let options = LockOptions { ttl: Some(LOCK_TTL), timeout: Some(LOCK_TTL) };
             match lock(&self.node, &self.queues, &name, options).await {
                 Err(error) if error.retryable() || error.effect() == Effect::Unknown => {}
                 result => return result,
@@ -96,4 +107,14 @@ impl Fetcher {
             permit.send(Batch { lock: lock.clone(), commits: commits.into() });
         }
     }
+}
+
+/// Has `lock` renewed only while `feed` has unacknowledged records.
+pub(super) fn renewed_while_busy(lock: Lock, feed: &FeedSource) -> Arc<Lock> {
+    let feed = feed.clone();
+    lock.renewed_on(Box::new(move || {
+        let feed = feed.clone();
+        // After an error, the fetcher ends and releases the lock.
+        boxed(async move { _ = feed.lag(true).await })
+    }))
 }

@@ -65,6 +65,17 @@ impl FeedReader {
         }
     }
 
+    /// The number of unacknowledged records. If it should `wait`, this returns once there are any.
+    pub(crate) async fn lag(mut self, wait: bool) -> Result<u64> {
+        loop {
+            let (acknowledged, newest) = self.positions()?;
+            if newest > acknowledged || !wait {
+                return Ok(newest - acknowledged);
+            }
+            self.changed().await?;
+        }
+    }
+
     /// Waits for unacknowledged commits after `after`, for the consumer with this fencing token.
     pub(crate) async fn fetch(mut self, token: u64, after: u64) -> Result<Vec<Commit>> {
         // The token is a log index that no acknowledgement of an earlier consumer follows.

@@ -10,7 +10,7 @@ use super::reader::{self, FeedReader};
 use crate::backend::{Backend, Route};
 use crate::ipc::client::RemoteNode;
 use crate::ipc::protocol::subscription_call::Call;
-use crate::ipc::protocol::{FeedId, FetchFeed, ReadFeed, body_of, unexpected};
+use crate::ipc::protocol::{FeedId, FeedLag, FetchFeed, ReadFeed, body_of, unexpected};
 
 /// The owner keeps no state for a remote source, so a takeover does not affect it.
 #[derive(Clone)]
@@ -48,6 +48,17 @@ impl FeedSource {
             FeedSource::Remote(node, id) => {
                 node.long_poll(Call::FeedEnded(id), None).await?;
                 Err(unexpected())
+            }
+        }
+    }
+
+    /// See [`FeedReader::lag`].
+    pub(super) async fn lag(&self, wait: bool) -> Result<u64> {
+        match self.clone() {
+            FeedSource::Local(reader) => reader.lag(wait).await,
+            FeedSource::Remote(node, id) => {
+                let call = Call::FeedLag(FeedLag { feed: Some(id), wait });
+                body_of!(Number, node.long_poll(call, None).await?)
             }
         }
     }

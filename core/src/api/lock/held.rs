@@ -4,10 +4,10 @@
 //! write does not depend on that clock.
 
 use std::fmt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use quorumlite_base::boxed::Boxed;
 use quorumlite_base::env;
 use quorumlite_base::env::suspended_time;
 use quorumlite_base::error::Result;
@@ -15,7 +15,11 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_pages::proto::Condition;
 use quorumlite_system::leases::lock_lost;
 use quorumlite_vfs::condition_statement;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
+
+/// Waits until the holder of a lock needs it.
+pub(crate) type Demand = Box<dyn Fn() -> Boxed<'static, ()> + Send + Sync>;
 
 /// A lock from [`Node::lock`](crate::Node::lock). Dropping it releases it in the background.
 pub struct Lock {
@@ -54,11 +58,21 @@ impl Lock {
         self.state.left().is_some()
     }
 
-    /// Makes late renewals count: [`Lock::is_held`] is false while one is overdue, and the lock is
-    /// lost only if the log refuses one. It then survives a long write or the loss of the quorum.
-    pub(crate) fn accepting_late_renewals(self) -> Arc<Lock> {
-        self.state.accepts_late_renewals.store(true, Ordering::Relaxed);
+    /// Makes each renewal wait for `demand`, so that an idle holder adds nothing to the log.
+    ///
+    /// Late renewals then count: [`Lock::is_held`] is false while one is overdue, and the lock is
+    /// lost only if the log refuses one. So it also survives a long write or an outage.
+    pub(crate) fn renewed_on(self, demand: Demand) -> Arc<Lock> {
+        _ = self.state.demand.set(demand);
         Arc::new(self)
+    }
+
+    /// Waits until no renewal is overdue, or the lock [has ended](Lock::has_ended).
+    pub(crate) async fn renewed(&self) {
+        let renewal = self.state.renewals.notified();
+        if !self.is_held() {
+            self.state.ended.run_until_cancelled(renewal).await;
+        }
     }
 
     /// Whether the lock will never be held again.
@@ -121,7 +135,9 @@ pub(super) struct LeaseState {
     /// When the last confirmed request was sent. The lease in the log starts later.
     requested: Mutex<BootInstant>,
     valid_for: Duration,
-    accepts_late_renewals: AtomicBool,
+    /// See [`Lock::renewed_on`].
+    demand: OnceLock<Demand>,
+    renewals: Notify,
     /// Cancelled when the lock is no longer held.
     pub(super) ended: CancellationToken,
     /// Cancelled when the holder releases or drops the lock.
@@ -135,7 +151,8 @@ impl LeaseState {
         LeaseState {
             requested: Mutex::new(requested),
             valid_for: ttl * 4 / 5,
-            accepts_late_renewals: AtomicBool::new(false),
+            demand: OnceLock::new(),
+            renewals: Notify::new(),
             ended: CancellationToken::new(),
             release_requested: CancellationToken::new(),
             released: CancellationToken::new(),
@@ -147,6 +164,13 @@ impl LeaseState {
         self.left_since(*self.requested.lock())
     }
 
+    /// Waits until the holder needs a renewal.
+    pub(super) async fn await_demand(&self) {
+        if let Some(demand) = self.demand.get() {
+            demand().await;
+        }
+    }
+
     /// How long to wait for a renewal, or `None` if the lock is lost.
     pub(super) fn renewal_timeout(&self) -> Option<Duration> {
         let left = self.left();
@@ -155,7 +179,7 @@ impl LeaseState {
 
     fn left_since(&self, requested: BootInstant) -> Option<Duration> {
         let left = self.valid_for.checked_sub(requested.elapsed());
-        if left.is_none() && !self.accepts_late_renewals.load(Ordering::Relaxed) {
+        if left.is_none() && self.demand.get().is_none() {
             self.ended.cancel();
         }
         left.filter(|_| !self.ended.is_cancelled())
@@ -167,6 +191,8 @@ impl LeaseState {
         if self.left_since(*last).is_some() || !self.ended.is_cancelled() {
             *last = requested;
         }
+        drop(last);
+        self.renewals.notify_waiters();
     }
 
     /// Returns whether the lock was already lost; true only on the first call.

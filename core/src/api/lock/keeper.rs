@@ -106,6 +106,7 @@ impl RenewalTask {
         let mut pause = every.saturating_sub(taken.elapsed());
         while let Some(left) = state.renewal_timeout() {
             env::sleep(pause.min(left)).await;
+            state.await_demand().await;
             let Some(left) = state.renewal_timeout() else { break };
             let requested = BootInstant::now();
             let renewal = self.send(self.claim.renew(), env::now() + left);

@@ -12,8 +12,8 @@ use crate::api::feed::{Feed, catalog, source};
 
 impl Node {
     /// Creates the feed `name`, which records the net changes of each later commit of this handle's
-    /// database until they are acknowledged. Does
-    /// nothing if the feed exists with the same definition, so every instance may call it at start.
+    /// database, or of [`FeedOptions::databases`], until they are acknowledged. Does nothing if the
+    /// feed exists with the same definition, so every instance may call it at start.
     ///
     /// # Errors
     /// `Config`: `CONFIG_FEED` for an invalid name, table, size limit or URL; `CONFIG_EXISTS`

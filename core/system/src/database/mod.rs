@@ -235,7 +235,7 @@ impl Database {
     /// The feeds that record the commits of `database`.
     pub fn feeds_of(&self, database: &str) -> Vec<FeedState> {
         let all = self.0.feeds.states.borrow();
-        all.iter().filter(|feed| feed.database == database && !feed.lost).cloned().collect()
+        all.iter().filter(|feed| feed.follows(database) && !feed.lost).cloned().collect()
     }
 
     /// The unacknowledged records of a feed after the position `after`: as many as fit into

@@ -10,6 +10,8 @@ use crate::proto::{Acknowledgement, CreateFeed, FeedDefinition, ResumeFeed};
 
 const DEFAULT_MAX_BYTES: u64 = 1 << 30;
 const MAX_NAME_BYTES: usize = 128;
+/// Every commit is compared with all of them.
+const MAX_PATTERNS: usize = 256;
 const MAX_DEFINITION_BYTES: usize = 1 << 20;
 
 /// The name by which the cluster knows the feed `name` of `database`. All other functions here take
@@ -39,7 +41,7 @@ pub fn lock_name(name: &str) -> String {
 /// webhook.
 ///
 /// # Errors
-/// `CONFIG_FEED` for an invalid name, table list or size.
+/// `CONFIG_FEED` for an invalid name, list or size.
 pub fn create(
     name: &str,
     database: &str,
@@ -64,6 +66,7 @@ pub fn create(
     let webhook = options.webhook.as_ref();
     let definition = FeedDefinition {
         database: database.to_owned(),
+        databases: followed_databases(database, options)?,
         tables,
         snapshot: options.snapshot,
         max_bytes: options.max_bytes.unwrap_or(DEFAULT_MAX_BYTES),
@@ -72,11 +75,30 @@ pub fn create(
         format: webhook.map_or("", |webhook| webhook.format.as_str()).to_owned(),
     };
     if definition.encoded_len() > MAX_DEFINITION_BYTES {
-        return Err(invalid("the definition of the feed is larger than 1 MiB: list fewer tables"));
+        return Err(invalid("the definition of the feed is larger than 1 MiB: shorten its lists"));
     }
     let name = full_name(database, name)?;
     let cluster_id = cluster_id.to_owned();
     Ok(Action::CreateFeed(CreateFeed { name, definition: Some(definition), cluster_id }))
+}
+
+/// See `FeedDefinition.databases`. The feed belongs to `owner`.
+fn followed_databases(owner: &str, options: &FeedOptions) -> Result<Vec<String>> {
+    let Some(mut patterns) = options.databases.clone() else { return Ok(Vec::new()) };
+    if owner != quorumlite_pages::MAIN {
+        return Err(invalid(format!(
+            "a feed of the database {owner:?} cannot follow others: create it on the database \
+             \"main\", or omit databases"
+        )));
+    }
+    patterns.sort();
+    patterns.dedup();
+    if !(1..=MAX_PATTERNS).contains(&patterns.len()) || patterns.iter().any(String::is_empty) {
+        return Err(invalid(format!(
+            "databases must have 1 to {MAX_PATTERNS} names or patterns, such as \"users/*\""
+        )));
+    }
+    Ok(patterns)
 }
 
 /// Drops a feed and its records.

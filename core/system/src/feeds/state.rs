@@ -2,6 +2,7 @@
 
 use quorumlite_base::changes::Webhook;
 use quorumlite_base::error::Result;
+use quorumlite_pages::names;
 
 use super::actions::{conflict, invalid, lock_name, lost};
 use crate::proto::{FeedDefinition, StoredFeed};
@@ -13,7 +14,10 @@ pub struct FeedState {
     pub id: u64,
     /// See [`full_name`](super::full_name).
     pub name: String,
+    /// The database to which it belongs.
     pub database: String,
+    /// The names and patterns that a shared feed follows. Otherwise empty.
+    pub databases: Vec<String>,
     /// Empty for all tables.
     pub tables: Vec<String>,
     pub snapshot: bool,
@@ -38,6 +42,20 @@ pub struct FeedState {
 }
 
 impl FeedState {
+    /// Whether it follows [`FeedState::databases`] instead of its own database.
+    pub fn is_shared(&self) -> bool {
+        !self.databases.is_empty()
+    }
+
+    /// Whether it records the commits of `database`.
+    pub fn follows(&self, database: &str) -> bool {
+        if self.is_shared() {
+            names::matches_any(&self.databases, database)
+        } else {
+            self.database == database
+        }
+    }
+
     /// Whether it has a webhook that the cluster `cluster_id` must not send.
     pub fn is_paused(&self, cluster_id: &str) -> bool {
         self.webhook.is_some() && self.cluster_id != cluster_id
@@ -79,6 +97,7 @@ impl FeedState {
         let webhook = self.webhook.as_ref();
         FeedDefinition {
             database: self.database.clone(),
+            databases: self.databases.clone(),
             tables: self.tables.clone(),
             snapshot: self.snapshot,
             max_bytes: self.max_bytes,
@@ -91,13 +110,22 @@ impl FeedState {
 
 impl From<StoredFeed> for FeedState {
     fn from(stored: StoredFeed) -> FeedState {
-        let FeedDefinition { database, tables, snapshot, max_bytes, url, credential, format } =
-            stored.definition.unwrap_or_default();
+        let FeedDefinition {
+            database,
+            databases,
+            tables,
+            snapshot,
+            max_bytes,
+            url,
+            credential,
+            format,
+        } = stored.definition.unwrap_or_default();
         let format = format.parse().unwrap_or_default();
         FeedState {
             id: stored.id,
             name: stored.name,
             database,
+            databases,
             tables,
             snapshot,
             max_bytes,

@@ -85,7 +85,8 @@ impl Feeds {
             self.states.borrow().iter().filter(|other| other.database == feed.database).count();
         if siblings >= own || self.states.borrow().len() >= all {
             return Err(invalid(format!(
-                "a database can have {own} feeds, and a cluster {all}: drop one"
+                "a database can have {own} feeds, and a cluster {all}: drop one, or follow many \
+                 databases with one feed by giving it the option databases"
             )));
         }
         // The leader saw a feed of this name, which has been dropped since.
@@ -176,7 +177,9 @@ impl Feeds {
                     && all.iter().all(|records| records.feed != feed.id);
             is_over.then(|| discard(rows, feed.id)).is_none()
         });
-        for FeedRecords { feed: id, parts, end } in all {
+        for mut records in all {
+            self.place(&mut records);
+            let FeedRecords { feed: id, parts, end } = records;
             let is_lost =
                 self.states.borrow().iter().find(|state| state.id == id).map(|state| state.lost);
             match is_lost {
@@ -213,6 +216,25 @@ impl Feeds {
                 feed.position = feed.start + end.last;
                 feed.total_bytes = end.total_bytes;
             });
+        }
+    }
+
+    /// Moves the `records` of a shared feed to its end. The leader keeps that from moving while a
+    /// commit has records in several entries.
+    fn place(&self, records: &mut FeedRecords) {
+        let states = self.states.borrow();
+        let shared = states.iter().find(|feed| feed.id == records.feed && feed.is_shared());
+        let Some(feed) = shared else { return };
+        let earlier = feed.position - feed.start;
+        for part in &mut records.parts {
+            part.number += earlier;
+            part.first += earlier;
+            part.total_bytes += feed.total_bytes;
+        }
+        if let Some(end) = &mut records.end {
+            end.first += earlier;
+            end.last += earlier;
+            end.total_bytes += feed.total_bytes;
         }
     }
 
@@ -276,6 +298,7 @@ fn read_record(rows: &Rows, feed: &FeedState, position: u64) -> Result<Option<Re
         last: part.is_last,
         snapshot: part.is_snapshot,
         changes: Vec::new(),
+        database: if feed.is_shared() { part.database } else { feed.database.clone() },
     };
     Ok(Some((commit, changes)))
 }

@@ -119,6 +119,23 @@ async fn debezium_format() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_feed_of_several_databases_names_them() {
+    for (format, field) in [
+        (WebhookFormat::Rqlite, "/payload/0/database"),
+        (WebhookFormat::Debezium, "/0/source/database"),
+    ] {
+        let mut receiver = Receiver::start(None);
+        let node = Node::open(with_credential(Config::new(":memory:"))).await.unwrap();
+        let databases = Some(vec!["users/*".into()]);
+        let options = FeedOptions { databases, ..options(&receiver.url, format) };
+        node.create_feed("orders", options).await.unwrap();
+        run(&node.create_database("users/ann", None).await.unwrap(), TABLE).await;
+        assert_eq!(receiver.answer(200).await.json().pointer(field).unwrap(), "users/ann");
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn retries_are_identical_and_reveal_no_secret() {
     if ran_in_subprocess("webhooks::retries_are_identical_and_reveal_no_secret") {
         return;

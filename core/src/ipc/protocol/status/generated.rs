@@ -284,6 +284,8 @@ pub(crate) struct FeedInfo {
     pub paused: bool,
     #[prost(string, optional, tag = "74832785")]
     pub error: Option<String>,
+    #[prost(string, repeated, tag = "39837410")]
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite_base::status::FeedInfo> for FeedInfo {
@@ -301,6 +303,7 @@ impl From<quorumlite_base::status::FeedInfo> for FeedInfo {
             webhook_url: from.webhook_url,
             paused: from.paused,
             error: from.error,
+            databases: from.databases,
         }
     }
 }
@@ -452,6 +455,7 @@ impl From<FeedInfo> for quorumlite_base::status::FeedInfo {
             webhook_url: from.webhook_url,
             paused: from.paused,
             error: from.error,
+            databases: from.databases,
         }
     }
 }

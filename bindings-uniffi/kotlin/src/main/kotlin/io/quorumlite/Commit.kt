@@ -11,6 +11,7 @@ import java.time.Instant
  * @property last false if more chunks of this transaction follow.
  * @property snapshot whether these are the schema and rows that existed when the feed was created.
  * @property changes the net changes, in an order in which they can be replayed.
+ * @property database the database that has changed.
  */
 public data class Commit(
     val position: Long,
@@ -19,6 +20,7 @@ public data class Commit(
     @get:JvmName("isLast") val last: Boolean,
     @get:JvmName("isSnapshot") val snapshot: Boolean,
     val changes: List<Change>,
+    val database: String,
 )
 
 /**
@@ -63,7 +65,7 @@ public enum class ChangeOp {
 }
 
 internal fun io.quorumlite.ffi.Commit.toPublic(): Commit =
-    Commit(position.toLong(), index.toLong(), time, last, snapshot, changes.map { it.toPublic() })
+    Commit(position.toLong(), index.toLong(), time, last, snapshot, changes.map { it.toPublic() }, database)
 
 private fun io.quorumlite.ffi.Change.toPublic(): Change =
     Change(

@@ -880,7 +880,10 @@ internal fun io.quorumlite.ffi.SnapshotProgress.toPublic() = SnapshotProgress(
 public data class FeedInfo(
     /** The feed's name. */
     val name: String,
-    /** The database whose changes the feed records. */
+    /**
+     * The database to which the feed belongs. The feed records its changes, unless it has
+     * `databases`.
+     */
     val database: String,
     /** The tables that the feed records. It is empty if the feed records all tables. */
     val tables: List<String>,
@@ -905,6 +908,10 @@ public data class FeedInfo(
     val paused: Boolean,
     /** Why this node's last attempt to send the webhook failed, if it did. */
     val error: String?,
+    /**
+     * The names and patterns of the databases that the feed follows instead of its own, if any.
+     */
+    val databases: List<String>,
 )
 
 internal fun io.quorumlite.ffi.FeedInfo.toPublic() = FeedInfo(
@@ -920,6 +927,7 @@ internal fun io.quorumlite.ffi.FeedInfo.toPublic() = FeedInfo(
     webhookUrl = webhookUrl,
     paused = paused,
     error = error,
+    databases = databases,
 )
 
 /** A device token that was issued and not revoked. The token itself is not stored. */

@@ -300,6 +300,7 @@ public class Node internal constructor(
      * @param snapshot starts the feed with the existing schema and rows.
      * @param maxBytes the limit on unacknowledged changes; 1 GiB by default. A feed that exceeds it is lost.
      * @param webhook where the cluster sends the changes. Without it, consume them with [feed].
+     * @param databases names or patterns of the databases to follow instead of `main`, including future ones.
      * @throws QuorumliteException.Config if the definition is invalid (`CONFIG_FEED`) or differs from the
      *   existing one (`CONFIG_EXISTS`).
      */
@@ -309,12 +310,14 @@ public class Node internal constructor(
         snapshot: Boolean = false,
         maxBytes: Long? = null,
         webhook: Webhook? = null,
+        databases: List<String>? = null,
     ) {
         val checked = text(name, "name")
         val tableNames = tables?.map { text(it, "each name in tables") }
         val limit = maxBytes?.let { bytes(it, "maxBytes") }
         val endpoint = webhook?.toNative()
-        call { it.createFeed(checked, tableNames, snapshot, limit, endpoint) }
+        val patterns = databases?.map { text(it, "each name in databases") }
+        call { it.createFeed(checked, tableNames, snapshot, limit, endpoint, patterns) }
     }
 
     /**

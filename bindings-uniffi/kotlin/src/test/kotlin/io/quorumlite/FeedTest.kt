@@ -39,6 +39,15 @@ class FeedTest {
     }
 
     @Test
+    fun `a feed follows a pattern of databases`(@TempDir dir: Path) = test {
+        standalone(dir) { node ->
+            node.createFeed("f", databases = listOf("users/*"))
+            node.createDatabase("users/ann").execute("CREATE TABLE t(v)")
+            assertEquals("users/ann", node.feed("f").commits().first().database)
+        }
+    }
+
+    @Test
     fun `the size limit and the webhook are part of the definition`(@TempDir dir: Path) = test {
         standalone(dir) { node ->
             val webhook = Webhook("http://127.0.0.1:1/changes", format = WebhookFormat.DEBEZIUM)

@@ -394,7 +394,7 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
      */
     @JvmOverloads
     public fun createFeed(name: String, options: FeedOptions = FeedOptions()): CompletableFuture<Void?> =
-        calls.completion { node.createFeed(name, options.tables, options.snapshot, options.maxBytes, options.webhook) }
+        calls.completion { node.createFeed(name, options.tables, options.snapshot, options.maxBytes, options.webhook, options.databases) }
 
     /**
      * Opens a consumer, which starts after the last acknowledgement: see [Node.feed].

@@ -75,31 +75,39 @@ public class FeedOptions private constructor(
     internal val snapshot: Boolean,
     internal val maxBytes: Long?,
     internal val webhook: Webhook?,
+    internal val databases: List<String>?,
 ) {
     /** The default options. */
-    public constructor() : this(null, false, null, null)
+    public constructor() : this(null, false, null, null, null)
 
     /** Sets `tables`: the tables to report; by default all, including future ones. */
     public fun tables(tables: List<String>): FeedOptions =
-        FeedOptions(tables.toList(), snapshot, maxBytes, webhook)
+        FeedOptions(tables.toList(), snapshot, maxBytes, webhook, databases)
 
     /** Sets `snapshot`: starts the feed with the existing schema and rows. */
     public fun snapshot(snapshot: Boolean): FeedOptions =
-        FeedOptions(tables, snapshot, maxBytes, webhook)
+        FeedOptions(tables, snapshot, maxBytes, webhook, databases)
 
     /**
      * Sets `maxBytes`: the limit on unacknowledged changes; 1 GiB by default. A feed that
      * exceeds it is lost.
      */
     public fun maxBytes(maxBytes: Long): FeedOptions =
-        FeedOptions(tables, snapshot, maxBytes, webhook)
+        FeedOptions(tables, snapshot, maxBytes, webhook, databases)
 
     /**
      * Sets `webhook`: where the cluster sends the changes. Without it, consume them with
      * [AsyncNode.feed].
      */
     public fun webhook(webhook: Webhook): FeedOptions =
-        FeedOptions(tables, snapshot, maxBytes, webhook)
+        FeedOptions(tables, snapshot, maxBytes, webhook, databases)
+
+    /**
+     * Sets `databases`: names or patterns of the databases to follow instead of `main`,
+     * including future ones.
+     */
+    public fun databases(databases: List<String>): FeedOptions =
+        FeedOptions(tables, snapshot, maxBytes, webhook, databases.toList())
 }
 
 /** Options for [AsyncNode.transaction]. Each method returns a modified copy. */
