@@ -52,6 +52,8 @@ pub struct Config {
     pub read_leases: Option<bool>,
     pub database: Option<String>,
     pub failure_timeout: Option<f64>,
+    pub max_cache_bytes: Option<f64>,
+    pub start_timeout: Option<f64>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -193,6 +195,12 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = seconds("failure_timeout", from.failure_timeout)? {
             out = out.failure_timeout(v);
+        }
+        if let Some(v) = from.max_cache_bytes {
+            out = out.max_cache_bytes(v as u64);
+        }
+        if let Some(v) = seconds("start_timeout", from.start_timeout)? {
+            out = out.start_timeout(v);
         }
         let out = quorumlite::driver::apply_url(out)?;
         out.validate()?;
@@ -646,6 +654,7 @@ pub struct FeedInfo {
     pub webhook_url: Option<String>,
     pub paused: bool,
     pub error: Option<String>,
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite::FeedInfo> for FeedInfo {
@@ -663,6 +672,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             webhook_url: from.webhook_url,
             paused: from.paused,
             error: from.error,
+            databases: from.databases,
         }
     }
 }

@@ -142,6 +142,12 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::get(from, "failure_timeout", convert::seconds)? {
         out = out.failure_timeout(v);
     }
+    if let Some(v) = options::get(from, "max_cache_bytes", convert::byte_count)? {
+        out = out.max_cache_bytes(v);
+    }
+    if let Some(v) = options::get(from, "start_timeout", convert::seconds)? {
+        out = out.start_timeout(v);
+    }
     Ok(out)
 }
 
@@ -521,6 +527,7 @@ pub(crate) struct FeedInfo {
     pub webhook_url: Option<String>,
     pub paused: bool,
     pub error: Option<String>,
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite::FeedInfo> for FeedInfo {
@@ -538,6 +545,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             webhook_url: from.webhook_url,
             paused: from.paused,
             error: from.error,
+            databases: from.databases,
         }
     }
 }
@@ -853,6 +861,7 @@ impl<'py> IntoPyObject<'py> for FeedInfo {
         dict.set_item("webhook_url", self.webhook_url)?;
         dict.set_item("paused", self.paused)?;
         dict.set_item("error", self.error)?;
+        dict.set_item("databases", self.databases)?;
         Ok(dict)
     }
 }

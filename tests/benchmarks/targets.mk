@@ -89,6 +89,9 @@ python-bench-tools: python-release
 bench-python: python-bench-tools ## Measure single calls in Python
 	$(BIN)/python $(BENCHMARKS)/python_calls.py $(BENCH_FLAGS)
 
+bench-tenants: python-release ## Compare a read among 100 tenants with one among 30
+	$(BIN)/python $(BENCHMARKS)/tenants.py $(BENCH_FLAGS)
+
 bench-orm: python-bench-tools ## Compare the ORMs' CPU time with that on sqlite3
 	$(BIN)/python $(BENCHMARKS)/orm.py --dir $(TARGET) $(BENCH_FLAGS)
 
@@ -104,6 +107,9 @@ bench-pages: python-bench-tools ## Compare quorumlite run with sqlite3 and Postg
 
 bench-processes: python-bench-tools ## Measure several processes that share a node
 	PYTHONPATH=$(BENCHMARKS)/transactions $(BIN)/python $(BENCHMARKS)/processes.py $(BENCH_FLAGS)
+
+bench-live-queries: python-bench-tools ## Measure a write beside the idle live queries of other tenants
+	$(BIN)/python $(BENCHMARKS)/live_queries.py --dir $(TARGET) $(BENCH_FLAGS)
 
 bench-load: python-bench-tools ## Measure a large load into a cluster
 	$(BIN)/python $(BENCHMARKS)/loading.py --dir $(TARGET) $(BENCH_FLAGS)

@@ -48,6 +48,8 @@ export const OPTIONS = {
     ["readLeases", "readLeases", "bool"],
     ["database", "database", "text"],
     ["failureTimeoutMs", "failureTimeout", "duration"],
+    ["maxCacheBytes", "maxCacheBytes", "bytes"],
+    ["startTimeoutMs", "startTimeout", "duration"],
   ],
   Backups: [
     ["url", "url", "url"],

@@ -74,8 +74,8 @@ export interface NodeOptions {
    */
   role?: Role | undefined;
   /**
-   * How long opening waits for the node to join and be ready, and the default timeout of every
-   * call. The default is 10 seconds and the maximum is one day. Given in milliseconds.
+   * The default timeout of every call. It also limits opening, unless `startTimeoutMs` applies.
+   * The default is 10 seconds and the maximum is one day. Given in milliseconds.
    */
   timeoutMs?: number | undefined;
   /**
@@ -246,6 +246,19 @@ export interface NodeOptions {
    * milliseconds.
    */
   failureTimeoutMs?: number | undefined;
+  /**
+   * The memory in bytes for the idle connections of this process, with their schemas,
+   * statements and pages. The default is 128 MiB, which is enough for several hundred
+   * databases. A database whose connection was dropped must parse its schema again at its next
+   * use.
+   */
+  maxCacheBytes?: number | undefined;
+  /**
+   * How long the first start of a member waits for its `peers`, or until it has joined the
+   * cluster at `join`. The default is 60 seconds and the maximum is one day. Given in
+   * milliseconds.
+   */
+  startTimeoutMs?: number | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */
@@ -571,7 +584,10 @@ export interface SnapshotProgress {
 export interface FeedInfo {
   /** The feed's name. */
   name: string;
-  /** The database whose changes the feed records. */
+  /**
+   * The database to which the feed belongs. The feed records its changes, unless it has
+   * `databases`.
+   */
   database: string;
   /** The tables that the feed records. It is empty if the feed records all tables. */
   tables: string[];
@@ -595,6 +611,8 @@ export interface FeedInfo {
   paused: boolean;
   /** Why this node's last attempt to send the webhook failed, if it did. */
   error: string | null;
+  /** The names and patterns of the databases that the feed follows instead of its own, if any. */
+  databases: string[];
 }
 
 /** A device token that was issued and not revoked. The token itself is not stored. */

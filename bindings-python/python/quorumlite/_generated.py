@@ -72,8 +72,8 @@ class Options(TypedDict, total=False):
     """Whether the node is a voter, or a learner that keeps a replica without voting. A learner
     with ``join`` and without ``listen`` is a dial-out replica, which accepts no connections."""
     timeout: float | None
-    """How long opening waits for the node to join and be ready, and the default timeout of
-    every call. The default is 10 seconds and the maximum is one day. Given in seconds."""
+    """The default timeout of every call. It also limits opening, unless ``start_timeout``
+    applies. The default is 10 seconds and the maximum is one day. Given in seconds."""
     consistency: Consistency | None
     """The consistency level of reads that do not specify one. The default is ``acknowledged``,
     which needs a majority of the cluster, or ``session`` on a dial-out replica."""
@@ -188,6 +188,14 @@ class Options(TypedDict, total=False):
     by default. A silent leader is replaced within this time. Raise it if pauses of the machines
     or of the network cause elections, and give every member the same value. Given in
     seconds."""
+    max_cache_bytes: int | None
+    """The memory in bytes for the idle connections of this process, with their schemas,
+    statements and pages. The default is 128 MiB, which is enough for several hundred databases.
+    A database whose connection was dropped must parse its schema again at its next use."""
+    start_timeout: float | None
+    """How long the first start of a member waits for its ``peers``, or until it has joined the
+    cluster at ``join``. The default is 60 seconds and the maximum is one day. Given in
+    seconds."""
 
 
 _ARGUMENTS = """
@@ -217,9 +225,9 @@ _ARGUMENTS = """
         role: Whether the node is a voter, or a learner that keeps a replica without voting. A
             learner with ``join`` and without ``listen`` is a dial-out replica, which accepts no
             connections.
-        timeout: How long opening waits for the node to join and be ready, and the default
-            timeout of every call. The default is 10 seconds and the maximum is one day. Given
-            in seconds.
+        timeout: The default timeout of every call. It also limits opening, unless
+            ``start_timeout`` applies. The default is 10 seconds and the maximum is one day.
+            Given in seconds.
         consistency: The consistency level of reads that do not specify one. The default is
             ``acknowledged``, which needs a majority of the cluster, or ``session`` on a
             dial-out replica.
@@ -307,7 +315,14 @@ _ARGUMENTS = """
         failure_timeout: How long a member may be silent before it counts as failed: from 1 to
             10 seconds, and 2 by default. A silent leader is replaced within this time. Raise it
             if pauses of the machines or of the network cause elections, and give every member
-            the same value. Given in seconds."""
+            the same value. Given in seconds.
+        max_cache_bytes: The memory in bytes for the idle connections of this process, with
+            their schemas, statements and pages. The default is 128 MiB, which is enough for
+            several hundred databases. A database whose connection was dropped must parse its
+            schema again at its next use.
+        start_timeout: How long the first start of a member waits for its ``peers``, or until it
+            has joined the cluster at ``join``. The default is 60 seconds and the maximum is one
+            day. Given in seconds."""
 
 
 def expand_options(function: _F) -> _F:
@@ -361,6 +376,8 @@ def expand_options(function: _F) -> _F:
         read_leases: bool = True,
         database: str | None = None,
         failure_timeout: float | None = None,
+        max_cache_bytes: int | None = None,
+        start_timeout: float | None = None,
     ) -> Any:
         return function(
             dir,
@@ -409,6 +426,8 @@ def expand_options(function: _F) -> _F:
             read_leases=read_leases,
             database=database,
             failure_timeout=failure_timeout,
+            max_cache_bytes=max_cache_bytes,
+            start_timeout=start_timeout,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__
@@ -998,7 +1017,8 @@ class FeedInfo(Record):
     name: str
     """The feed's name."""
     database: str
-    """The database whose changes the feed records."""
+    """The database to which the feed belongs. The feed records its changes, unless it has
+    ``databases``."""
     tables: list[str]
     """The tables that the feed records. It is empty if the feed records all tables."""
     position: int
@@ -1020,6 +1040,9 @@ class FeedInfo(Record):
     """Whether the webhook is paused after a restore. See ``Database.resume_feed``."""
     error: str | None
     """Why this node's last attempt to send the webhook failed, if it did."""
+    databases: list[str]
+    """The names and patterns of the databases that the feed follows instead of its own, if
+    any."""
 
 
 def make_feed_info(fields: dict[str, Any]) -> FeedInfo:
@@ -1036,6 +1059,7 @@ def make_feed_info(fields: dict[str, Any]) -> FeedInfo:
         fields["webhook_url"],
         fields["paused"],
         fields["error"],
+        fields["databases"],
     )
 
 

@@ -106,6 +106,12 @@ class AsyncDialect(Dialect, SQLiteDialect_aiosqlite):
 
         return AsyncAdapt_aiosqlite_dbapi(aio, dbapi2)
 
+    def connect(self, *arguments: Any, **options: Any) -> Any:
+        """Connect. SQLAlchemy discards a connection whose call is cancelled, and waits for that."""
+        connection: Any = super().connect(*arguments, **options)
+        connection.driver_connection.interrupts_at_once = True
+        return connection
+
 
 def create_engine(database: Database | AsyncDatabase, **options: Any) -> Engine:
     """Return an engine on an open node or one of its databases, which it does not close.

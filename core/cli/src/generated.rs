@@ -147,6 +147,16 @@ pub struct Flags {
     /// machines or of the network cause elections, and give every member the same value.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, hide_short_help = true)]
     pub failure_timeout: Option<Duration>,
+    /// The memory in bytes for the idle connections of this process, with their schemas,
+    /// statements and pages. The default is 128 MiB, which is enough for several hundred
+    /// databases. A database whose connection was dropped must parse its schema again at its
+    /// next use.
+    #[arg(long, value_name = "BYTES", hide_short_help = true)]
+    pub max_cache_bytes: Option<u64>,
+    /// How long the first start of a member waits for its `peers`, or until it has joined the
+    /// cluster at `join`. The default is 60 seconds and the maximum is one day.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, hide_short_help = true)]
+    pub start_timeout: Option<Duration>,
 }
 
 impl Flags {
@@ -246,6 +256,12 @@ impl Flags {
         }
         if let Some(v) = self.failure_timeout {
             out = out.failure_timeout(v);
+        }
+        if let Some(v) = self.max_cache_bytes {
+            out = out.max_cache_bytes(v);
+        }
+        if let Some(v) = self.start_timeout {
+            out = out.start_timeout(v);
         }
         out
     }
@@ -444,6 +460,7 @@ pub struct FeedInfo {
     pub webhook_url: Option<String>,
     pub paused: bool,
     pub error: Option<String>,
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite::FeedInfo> for FeedInfo {
@@ -461,6 +478,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             webhook_url: from.webhook_url,
             paused: from.paused,
             error: from.error,
+            databases: from.databases,
         }
     }
 }

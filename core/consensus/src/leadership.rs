@@ -123,21 +123,34 @@ impl Leadership {
         } else if self.client.is_suspended() {
             false
         } else {
-            // A leader that is cut off together with this node keeps sending heartbeats.
-            self.since_contact().is_some_and(|since_contact| {
-                let since_quorum = since_contact.saturating_add(self.service.leader_quorum_age());
-                since_quorum < self.raft.timing.leader_timeout()
-            })
+            self.since_leaders_majority().is_some_and(|age| age < self.raft.timing.leader_timeout())
         };
         is_alive.then(|| (id.as_str().to_owned(), address))
     }
 
     /// Whether a majority follows this node, which leads, or has just elected it.
     fn has_majority(&self) -> bool {
+        self.since_own_majority().is_none_or(|age| age < self.raft.timing.leader_timeout())
+    }
+
+    /// How long ago a majority last followed a leader, as far as this node knows. `None` if it does
+    /// not know, as after an election.
+    pub fn since_majority(&self) -> Option<Duration> {
+        if self.is_leader() { self.since_own_majority() } else { self.since_leaders_majority() }
+    }
+
+    fn since_own_majority(&self) -> Option<Duration> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        metrics.last_quorum_acked.is_none_or(|at| at.elapsed() < self.raft.timing.leader_timeout())
-            || metrics.membership_config.voter_ids().eq([self.raft.node_id.clone()])
+        if metrics.membership_config.voter_ids().eq([self.raft.node_id.clone()]) {
+            return Some(Duration::ZERO);
+        }
+        metrics.last_quorum_acked.map(|at| at.elapsed())
+    }
+
+    /// A leader that is cut off together with this node keeps sending heartbeats.
+    fn since_leaders_majority(&self) -> Option<Duration> {
+        Some(self.since_contact()?.saturating_add(self.service.leader_quorum_age()))
     }
 
     /// The time since the last message from a leader.

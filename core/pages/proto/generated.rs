@@ -147,6 +147,7 @@ pub mod request {
         Refresh(bool),
         #[prost(message, tag = "4")]
         Lock(super::Lock),
+        /// Releases the write lock, and has no reply. After `open`, it says that the files have been opened.
         #[prost(message, tag = "5")]
         Unlock(super::Empty),
         /// Commits and releases the write lock, or sends a chunk and keeps it.
@@ -324,6 +325,9 @@ pub struct Reply {
     /// The connection should wait, and repeat `rewind_wal` before it writes.
     #[prost(bool, tag = "8")]
     pub must_pause: bool,
+    /// Set if the lock is busy during an outage. It is the error if the connection gives up.
+    #[prost(message, optional, tag = "9")]
+    pub outage: ::core::option::Option<::quorumlite_base::error::WireError>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Opened {

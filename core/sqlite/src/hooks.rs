@@ -13,6 +13,7 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use rusqlite::ffi::{self, sqlite3};
 
 use crate::access::Access;
+use crate::admission::Deadline;
 use crate::authorizer::Action;
 use crate::guards::allow_list::Unlisted;
 use crate::guards::vector_tables;
@@ -45,8 +46,19 @@ struct CallLimits {
     deadline: Instant,
     /// The deadline of waiting for the write lock.
     lock_deadline: Instant,
+    turn_deadline: Option<Deadline>,
     cancel: Cancel,
     next_poll: Option<Instant>,
+}
+
+impl CallLimits {
+    fn cancellation(&mut self, now: Instant) -> Option<Error> {
+        if self.next_poll.is_some_and(|at| at <= now) {
+            self.next_poll = Some(now + POLL_INTERVAL);
+            self.cancel.run_check();
+        }
+        self.cancel.reason()
+    }
 }
 
 impl Hooks {
@@ -78,6 +90,7 @@ impl Hooks {
         &self,
         deadline: Instant,
         lock_deadline: Instant,
+        turn_deadline: Option<Deadline>,
         cancel: &Cancel,
         work: impl FnOnce() -> T,
     ) -> T {
@@ -85,6 +98,7 @@ impl Hooks {
         self.call.replace(Some(CallLimits {
             deadline,
             lock_deadline,
+            turn_deadline,
             cancel: cancel.clone(),
             next_poll,
         }));
@@ -108,15 +122,19 @@ impl Hooks {
         Ok(())
     }
 
+    /// Whether the running call is cancelled. It then fails for that reason.
+    pub(crate) fn is_cancelled(&self) -> bool {
+        let reason = self.call.borrow_mut().as_mut().and_then(|call| call.cancellation(env::now()));
+        let Some(reason) = reason else { return false };
+        self.failure.replace(Some(reason));
+        true
+    }
+
     fn should_stop(&self) -> bool {
         let mut call = self.call.borrow_mut();
         let Some(call) = &mut *call else { return false };
         let now = env::now();
-        if call.next_poll.is_some_and(|at| at <= now) {
-            call.next_poll = Some(now + POLL_INTERVAL);
-            call.cancel.run_check();
-        }
-        let reason = match call.cancel.reason() {
+        let reason = match call.cancellation(now) {
             Some(reason) => reason,
             None if now >= call.deadline => timed_out(),
             None => return false,
@@ -191,7 +209,10 @@ unsafe extern "C" fn busy(data: *mut c_void, attempts: c_int) -> c_int {
     // SAFETY: see the top of the file.
     let hooks = unsafe { hooks(data) };
     let left = hooks.call.borrow_mut().as_mut().map(|call| {
-        if let Some(timeout) = hooks.busy_timeout.get().filter(|_| attempts == 0) {
+        if let Some(turn_deadline) = &call.turn_deadline {
+            call.lock_deadline = turn_deadline.at();
+            call.deadline = call.deadline.max(call.lock_deadline);
+        } else if let Some(timeout) = hooks.busy_timeout.get().filter(|_| attempts == 0) {
             call.lock_deadline = env::now() + timeout;
         }
         call.lock_deadline.min(call.deadline).saturating_duration_since(env::now())

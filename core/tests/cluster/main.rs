@@ -13,11 +13,13 @@ mod locks;
 mod members;
 mod migrations;
 mod observability;
+mod outages;
 mod outbox;
 mod pending_commits;
 mod queued_writes;
 mod replication;
 mod runaway;
+mod shared_feeds;
 #[path = "../support/mod.rs"]
 mod support;
 mod versions;

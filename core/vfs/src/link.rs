@@ -2,27 +2,32 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use quorumlite_base::env;
 use quorumlite_base::env::acceptor::{CONNECT_ATTEMPTS, CONNECT_PAUSE};
 use quorumlite_base::env::local_socket::{BLOCKING_TIME, SyncStream, WakeSocket, connect_blocking};
 use quorumlite_base::frames::{FrameReader, frame};
+use quorumlite_base::{budget, env};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Empty, MAX_FRAME_BYTES, Reply, Request, SOCKET};
 
 /// Carries requests to the node, and its replies back. When it is dropped, the node releases all
 /// that the connection held.
+///
+/// While a method waits for the reply, it calls `should_stop` about ten times a second. If that
+/// returns true, the reply never comes, and the link must be dropped.
 pub trait Link: Send {
     /// # Errors
     /// The node is gone or suspended (`TimedOut`), and has not received `request`.
-    fn send(&mut self, request: Request) -> io::Result<()>;
+    fn send(&mut self, request: Request, should_stop: &dyn Fn() -> bool) -> io::Result<()>;
 
     /// Waits for the next reply.
     ///
     /// # Errors
     /// The node is gone or suspended (`TimedOut`).
-    fn receive(&mut self) -> io::Result<Reply>;
+    fn receive(&mut self, should_stop: &dyn Fn() -> bool) -> io::Result<Reply>;
 
     /// Whether the node runs in the process of the connection.
     fn is_in_process(&self) -> bool {
@@ -36,11 +41,24 @@ pub type Connector = Box<dyn Fn() -> io::Result<Box<dyn Link>> + Send + Sync>;
 /// How long after a request's timeout the node may still show that it runs.
 const GRACE_TIME: Duration = Duration::from_millis(500);
 
+/// The number of [`Socket`]s in this process.
+static SOCKETS: AtomicUsize = AtomicUsize::new(0);
+
+/// Whether this process has so many sockets that 16 like it would take a quarter of the owner's
+/// descriptors, if that has the same limit.
+pub(crate) fn has_many_sockets() -> bool {
+    // Most processes have few, and need no system call to tell.
+    const ALWAYS_FEW: usize = 4;
+    let sockets = SOCKETS.load(Relaxed);
+    sockets > ALWAYS_FEW && sockets > budget::limit() / 64
+}
+
 /// Connects to the process that owns the data directory `dir`.
 pub(crate) fn connect_socket(dir: &Path) -> io::Result<Box<dyn Link>> {
     let stream = connect(dir)?;
     let dir = dir.to_owned();
     let reader = FrameReader::new(MAX_FRAME_BYTES);
+    SOCKETS.fetch_add(1, Relaxed);
     Ok(Box::new(Socket { stream, dir, reader, timeout: Duration::ZERO }))
 }
 
@@ -75,13 +93,20 @@ impl Socket {
     /// Repeats a read or write until it makes progress. The node enforces timeouts, and may exceed
     /// them to apply a large commit, so this gives up only if the node does not run, as when its
     /// process is suspended.
-    fn wait_for<T>(&mut self, mut step: impl FnMut(&mut Self) -> io::Result<T>) -> io::Result<T> {
+    fn wait_for<T>(
+        &mut self,
+        should_stop: &dyn Fn() -> bool,
+        mut step: impl FnMut(&mut Self) -> io::Result<T>,
+    ) -> io::Result<T> {
         let mut silence = Duration::ZERO;
         while silence < self.timeout + GRACE_TIME {
             let start = env::now();
             match step(self) {
                 Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
                 result => return result,
+            }
+            if should_stop() {
+                return Err(ErrorKind::Interrupted.into());
             }
             // The time during which this process was suspended itself does not count.
             silence += env::since(start).min(BLOCKING_TIME);
@@ -93,25 +118,33 @@ impl Socket {
     }
 }
 
+impl Drop for Socket {
+    fn drop(&mut self) {
+        SOCKETS.fetch_sub(1, Relaxed);
+    }
+}
+
 impl Link for Socket {
-    fn send(&mut self, request: Request) -> io::Result<()> {
+    fn send(&mut self, request: Request, _: &dyn Fn() -> bool) -> io::Result<()> {
         if request.timeout_ms > 0 {
             self.timeout = Duration::from_millis(request.timeout_ms);
         }
         let frame = frame(&request);
         let mut sent = 0;
         while sent < frame.len() {
-            sent += self.wait_for(|socket| socket.stream.write(&frame[sent..]))?;
+            sent += self.wait_for(&|| false, |socket| socket.stream.write(&frame[sent..]))?;
         }
         Ok(())
     }
 
-    fn receive(&mut self) -> io::Result<Reply> {
+    fn receive(&mut self, should_stop: &dyn Fn() -> bool) -> io::Result<Reply> {
         loop {
             if let Some(reply) = self.reader.decode()? {
                 return Ok(reply);
             }
-            self.wait_for(|socket| socket.reader.fill(|buffer| socket.stream.read(buffer)))?;
+            self.wait_for(should_stop, |socket| {
+                socket.reader.fill(|buffer| socket.stream.read(buffer))
+            })?;
         }
     }
 }

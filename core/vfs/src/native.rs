@@ -7,6 +7,7 @@ use quorumlite_pages::proto::request::Call;
 use rusqlite::ffi::{self, sqlite3};
 
 use crate::connection::{Connection, Pinning};
+use crate::interrupt::Interruption;
 use crate::methods::Handle;
 use crate::mount::Options;
 
@@ -42,6 +43,11 @@ impl Native {
         &mut self.connection().options
     }
 
+    /// Replaces `sqlite3_interrupt` as the reason to stop waiting for the node.
+    pub fn set_interruption(&mut self, interruption: Interruption) {
+        self.connection().interruption = Some(interruption);
+    }
+
     /// Whether transactions write without the lock. Their commits then only appear to succeed.
     pub fn set_speculative(&mut self, is_speculative: bool) {
         self.connection().is_speculative = is_speculative;
@@ -62,6 +68,12 @@ impl Native {
     /// Whether the database exists in the transaction's snapshot.
     pub fn exists(&mut self) -> bool {
         self.connection().exists()
+    }
+
+    /// Whether the database was dropped and created again, so that this idle connection is useless.
+    /// It may ask the node.
+    pub fn is_replaced(&mut self) -> bool {
+        self.connection().is_replaced()
     }
 
     /// Whether the connection may wait for the node. If not, such a call fails instead.

@@ -83,8 +83,11 @@ pub struct Config {
     pub consistency: Option<Consistency>,
     pub(crate) max_database_bytes: Option<u64>,
     pub(crate) max_log_bytes: u64,
+    #[doc(hidden)]
+    pub max_cache_bytes: u64,
     pub(crate) check_interval: Duration,
     pub(crate) failure_timeout: Duration,
+    pub(crate) start_timeout: Duration,
     pub(crate) webhooks: WebhookOptions,
     #[doc(hidden)]
     pub http: HttpOptions,
@@ -192,8 +195,8 @@ impl Config {
         self
     }
 
-    /// How long opening waits for the node to join and be ready, and the default timeout of every
-    /// call. The default is 10 seconds and the maximum is one day.
+    /// The default timeout of every call. It also limits opening, unless `start_timeout` applies.
+    /// The default is 10 seconds and the maximum is one day.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self.has_timeout = true;
@@ -442,6 +445,21 @@ impl Config {
         self.failure_timeout = timeout;
         self
     }
+
+    /// The memory in bytes for the idle connections of this process, with their schemas, statements
+    /// and pages. The default is 128 MiB, which is enough for several hundred databases. A database
+    /// whose connection was dropped must parse its schema again at its next use.
+    pub fn max_cache_bytes(mut self, bytes: u64) -> Self {
+        self.max_cache_bytes = bytes;
+        self
+    }
+
+    /// How long the first start of a member waits for its `peers`, or until it has joined the
+    /// cluster at `join`. The default is 60 seconds and the maximum is one day.
+    pub fn start_timeout(mut self, timeout: Duration) -> Self {
+        self.start_timeout = timeout;
+        self
+    }
 }
 
 impl Config {
@@ -490,8 +508,10 @@ impl Config {
             consistency: None,
             max_database_bytes: None,
             max_log_bytes: 32 * 1024 * 1024,
+            max_cache_bytes: 128 * 1024 * 1024,
             check_interval: Duration::from_secs(24 * 3600),
             failure_timeout: Timing::DEFAULT,
+            start_timeout: Duration::from_secs(60),
             webhooks: WebhookOptions::default(),
             http: HttpOptions {
                 allow_anonymous: false,
@@ -570,6 +590,14 @@ impl Config {
     #[doc(hidden)]
     pub fn is_dial_out(&self) -> bool {
         self.role == Role::Learner && self.listen.is_none() && !self.join.is_empty()
+    }
+
+    /// How long opening may take, for a directory that `has_cluster` already or not.
+    #[doc(hidden)]
+    pub fn opening_timeout(&self, has_cluster: bool) -> Duration {
+        let has_others = !self.join.is_empty() || !self.peers.is_empty();
+        let is_first_start = !has_cluster && has_others && !self.is_dial_out();
+        if is_first_start { self.start_timeout } else { self.timeout }
     }
 
     /// Whether a cluster that this node creates starts from a backup or an imported file.

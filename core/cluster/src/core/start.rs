@@ -77,7 +77,7 @@ impl ClusterCore {
             begin_timeline(&directory, store).await?;
         }
         let request_ids = RequestIds::new()?;
-        let pool = Pool::new(Mount::open(directory.path())?);
+        let pool = Pool::new(Mount::open(directory.path())?, config.max_cache_bytes);
         let identity = Arc::new(load_identity(config, &directory, request_ids.instance())?);
         let network = Network::open(config, &identity).await?;
 
@@ -301,6 +301,7 @@ impl Starting {
     fn start_work_among_members(&self, config: &Config) {
         let core = &self.core;
         let Tasks { tracker, stop } = &core.clients;
+        core.replica.track_outages(tracker, stop);
         backup::watch::start(&core.backups);
         observer::start_polling(&core.observer);
         let lease_table = &core.databases.write_locks.lease_table;

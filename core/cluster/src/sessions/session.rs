@@ -55,6 +55,7 @@ impl Session {
     pub(super) async fn handle(&mut self, node: &Arc<Sessions>, request: Request) -> Option<Reply> {
         let timeout = Duration::from_millis(request.timeout_ms).min(env::FOREVER);
         let with_index = |index| Reply { index, ..Reply::default() };
+        self.unpin(node);
         let reply = match request.call {
             Some(Call::Unlock(_)) => {
                 self.lock = None;
@@ -83,6 +84,16 @@ impl Session {
         Some(reply.unwrap_or_else(failed))
     }
 
+    /// Any request after `Open` shows that the connection has opened its files. The writer of a file
+    /// that the application knows stays open, because it locks other programs out.
+    fn unpin(&mut self, node: &Sessions) {
+        if let Some(user) = &mut self.user
+            && node.replica.store().places().is_private(user.name())
+        {
+            user.unpin();
+        }
+    }
+
     /// Answers the requests that may wait for a timer.
     async fn answer(
         &mut self,
@@ -100,13 +111,21 @@ impl Session {
                 } else {
                     Consistency::Acknowledged
                 };
+                node.reads.check_majority(level, deadline)?;
                 node.reads.refresh_files(level, deadline).await?;
             }
             Call::Reach(index) => {
+                node.replica.check_can_reach(index, deadline)?;
                 node.replica.catch_up(index, deadline).await?;
                 reply.index = index;
             }
-            Call::Lock(lock) => reply.grant = self.lock(node, lock, deadline).await?,
+            Call::Lock(lock) => {
+                reply.grant = self.lock(node, lock, deadline).await?;
+                if reply.grant.is_none() {
+                    let outage = node.replica.check_majority(env::now()).err();
+                    reply.outage = outage.as_ref().map(Into::into);
+                }
+            }
             Call::Resume(request) => reply.index = self.resume(node, request, deadline).await?,
             Call::Check(condition) => check_condition(node, &condition, deadline).await?,
             Call::Checkpoint(truncates) => self.checkpoint(node, truncates).await?,
@@ -115,7 +134,10 @@ impl Session {
             Call::Supervise(request) => files.checker.supervise(request, &mut self.runner).await?,
             Call::CompareFiles(_) => reply.waits_for = files.new_places.compare_files().await?,
             Call::AdoptFiles(_) => reply.adopted = files.new_places.adopt_all().await?,
-            Call::Load(load) => reply.index = files.adopter.load(load, deadline).await?,
+            Call::Load(load) => {
+                node.replica.check_majority(deadline)?;
+                reply.index = files.adopter.load(load, deadline).await?;
+            }
             Call::PlainFile(file) => note_plain_file(node, file).await?,
             _ => return Err(malformed()),
         }
@@ -146,6 +168,7 @@ impl Session {
 
     /// Answers a request for the lock if that needs no wait.
     pub(super) fn try_lock(&mut self, node: &Sessions, request: &Lock) -> Option<Reply> {
+        self.unpin(node);
         let is_new = self.lock.is_none() && self.place.is_none();
         if !node.takeover.grace_period.is_over() || !is_new || node.replica.stopped().is_some() {
             return None;
@@ -182,12 +205,19 @@ impl Session {
         deadline: Instant,
     ) -> Result<Option<Ticket>> {
         let name = self.user.as_ref().ok_or_else(malformed)?.name();
+        let first_deadline = self.lock_deadline.map_or(deadline, |first| first.max(deadline));
+        self.lock_deadline = Some(first_deadline);
+        // The later requests of a busy handler have no timeout of their own.
+        if deadline > env::now()
+            && let Err(outage) = node.replica.check_majority(deadline)
+        {
+            // A transaction that asks early may only read.
+            return if request.is_early { Ok(None) } else { Err(outage) };
+        }
         let busy_until = env::now() + Duration::from_micros(request.wait_us).min(env::FOREVER);
         if !node.takeover.grace_period.wait(deadline.max(busy_until)).await {
             return Ok(None);
         }
-        let first_deadline = self.lock_deadline.map_or(deadline, |first| first.max(deadline));
-        self.lock_deadline = Some(first_deadline);
         let request = LockRequest {
             number: *self.place.get_or_insert_with(|| node.locks.next_number()),
             thread: self.thread,
@@ -241,7 +271,13 @@ impl Session {
                 let submitted = self.submit(node, commit, timeout.max(INSTANCE_TIMEOUT));
                 node.instance.commit_or_end(fence, submitted).await
             }
-            _ => self.submit(node, commit, timeout).await,
+            _ => match node.replica.check_majority(began + commit_timeout(&commit, timeout)) {
+                Ok(()) => self.submit(node, commit, timeout).await,
+                Err(outage) => {
+                    self.lock = None;
+                    Err(outage)
+                }
+            },
         };
         if is_confirmation {
             return committed.map_err(not_confirmed);
@@ -329,6 +365,11 @@ impl Session {
     pub(super) fn end(mut self, node: &Arc<Sessions>) {
         node.files.runners.replace(&mut self.runner, None);
         self.lock = None;
+        let places = node.replica.store().places();
+        // Nobody waits for a private file to be complete, so the next sync may do that.
+        if self.user.take_if(|user| places.is_private(user.name())).is_some() {
+            node.files.checker.note_activity();
+        }
         if self.user.is_some() {
             let sessions = node.clone();
             let close = async move { self.close(&sessions).await };
@@ -362,6 +403,7 @@ async fn check_condition(node: &Sessions, condition: &Condition, deadline: Insta
         Err(error) if !knows_token || error.kind() == ErrorKind::Config => {}
         checked => return checked.map_err(with_index),
     }
+    node.replica.check_majority(deadline)?;
     node.reads.refresh_files(Consistency::Linearizable, deadline).await?;
     system.check_condition(condition).map_err(with_index)
 }

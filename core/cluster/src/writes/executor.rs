@@ -82,6 +82,16 @@ impl Executor {
         })
     }
 
+    /// Without a majority, no commit ends and no write lock is granted. A write that has waited in
+    /// vain then must not blame other transactions, or its own statements.
+    fn blame_outage(&self, error: Error) -> Error {
+        let has_waited = matches!(error.code(), ErrorCode::SQLITE_BUSY | ErrorCode::Timeout);
+        if has_waited && error.effect() == Effect::None {
+            return self.replica.missing_majority().unwrap_or(error);
+        }
+        error
+    }
+
     /// Makes the failure of a write retryable if it is this leader's own, and another voter can
     /// take over. `health/resignation` then hands over.
     fn retry_elsewhere(&self, error: Error) -> Error {
@@ -119,7 +129,7 @@ impl Executor {
             if answer.is_copy && error.code() == ErrorCode::SQLITE_BUSY {
                 error = timed_out();
             }
-            let error = self.retry_elsewhere(error);
+            let error = self.retry_elsewhere(self.blame_outage(error));
             if self.should_send_again(&error) {
                 let has_effect = !answer.results.is_empty();
                 return Err(if has_effect { error.with_effect(Effect::Unknown) } else { error });
@@ -195,6 +205,11 @@ impl Executor {
         if let Err(error) = has_time.and(self.limits.admit(database, &writes, deadline).await) {
             return Ok(Answer { failure: Some(error), ..Answer::default() });
         }
+        let admission = self.databases.reads.pool.admit_single_writes(database, deadline);
+        let _descriptors = match admission.await {
+            Ok(descriptors) => descriptors,
+            Err(error) => return Ok(Answer { failure: Some(error), ..Answer::default() }),
+        };
         let units = writes.iter().map(|write| write.bytes / UNIT + 1).sum::<usize>().min(CAPACITY);
         let capacity = self.capacity.get(database, || Semaphore::new(CAPACITY));
         let permit = capacity.acquire_many_owned(units as u32).await;
@@ -247,7 +262,8 @@ impl Executor {
     /// Runs the writes of `queue` on this thread, until that is idle or abandoned.
     fn work(&self, queue: &Arc<Queue>, generation: u64) {
         let cancel = Cancel::child([&self.closing]);
-        let mut worker = Worker::new(&self.replica, &self.databases, queue, generation, cancel);
+        let mut worker =
+            Worker::new(&self.replica, &self.databases, &self.threads, queue, generation, cancel);
         loop {
             let has_panicked = catch_unwind(AssertUnwindSafe(|| worker.run())).is_err();
             let mut queues = self.queues.lock();

@@ -133,8 +133,8 @@ impl Database {
     /// ```
     ///
     /// # Errors
-    /// As [`Database::query`], and `Busy` (`BUSY_LIMIT`) if this process keeps 256 streams and
-    /// transactions open until the deadline.
+    /// As [`Database::query`], and `Busy` (`BUSY_LIMIT`) if this process keeps too many streams and
+    /// transactions open until the timeout.
     pub fn query_stream(
         &self,
         statement: Statement,

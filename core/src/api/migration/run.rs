@@ -131,7 +131,7 @@ impl Run {
         self.all = migrations.load().await?;
         // Report a missing quorum after the node's timeout, not the longer migration timeout.
         if !self.database.backend.is_dial_out() {
-            self.database.node().wait_for_leader(None).await?;
+            self.database.backend.catch_up_at(Some(Consistency::Acknowledged)).await?;
         } else if let Some(report) = self.already_applied().await? {
             return Ok(report);
         }

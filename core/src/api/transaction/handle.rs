@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use crate::backend::Backend;
 use crate::connection::row_stream::RowStream;
 use crate::connection::{
-    Purpose, SharedConnection, State, TransactionOptions, TransactionResult, is_conflict,
+    Intent, Purpose, SharedConnection, State, TransactionOptions, TransactionResult, is_conflict,
 };
 
 const OVER: ErrorCode = ErrorCode::ConfigTransactionOver;
@@ -77,9 +77,17 @@ impl Transaction {
         &self,
         work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
     ) -> Result<T> {
+        self.call_to(Intent::Read, work).await
+    }
+
+    async fn call_to<T: Send + 'static>(
+        &self,
+        intent: Intent,
+        work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         self.check()?;
         self.connection
-            .call(|state, limits| state.enter(limits).and_then(|()| work(state, limits)))
+            .call_to(intent, |state, limits| state.within_transaction(limits, work))
             .await
     }
 
@@ -169,8 +177,9 @@ impl Transaction {
     ) -> Result<TransactionResult> {
         let statement = Statement::new(sql, params);
         let trace = self.connection.node().trace(&statement.sql);
-        let execute = self.call(|state, limits| {
-            let is_change = Verb::of(&statement.sql) == Verb::Change;
+        let is_change = Verb::of(&statement.sql) == Verb::Change;
+        let intent = if is_change { Intent::Write } else { Intent::Read };
+        let execute = self.call_to(intent, move |state, limits| {
             if is_change && state.uses_vectors(&statement.sql, limits)? {
                 state.atomically(|state| state.run(statement, limits))
             } else {
@@ -190,7 +199,10 @@ impl Transaction {
     ) -> Result<Vec<TransactionResult>> {
         let statements: Vec<Statement> = statements.into_iter().map(Into::into).collect();
         let trace = self.connection.node().trace_batch(&statements);
-        trace.finish(self.call(move |state, limits| state.run_batch(&statements, limits)).await)
+        trace.finish(
+            self.call_to(Intent::Write, move |state, limits| state.run_batch(&statements, limits))
+                .await,
+        )
     }
 
     /// Runs `sql` once for each of `rows`, atomically, and several times faster than
@@ -206,7 +218,10 @@ impl Transaction {
     ) -> Result<TransactionResult> {
         let sql = sql.into();
         let trace = self.connection.node().trace(&sql);
-        trace.finish(self.call(move |state, limits| state.run_many(&sql, &rows, limits)).await)
+        trace.finish(
+            self.call_to(Intent::Write, move |state, limits| state.run_many(&sql, &rows, limits))
+                .await,
+        )
     }
 
     /// Creates a savepoint for [`Transaction::rollback_to_savepoint`]. Savepoints nest.

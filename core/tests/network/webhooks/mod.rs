@@ -5,7 +5,9 @@ mod receiver;
 use std::time::Duration;
 
 use quorumlite::host::{LogRecord, start_logging};
-use quorumlite::{Backups, Config, FeedInfo, FeedOptions, Node, Restore, Webhook, WebhookFormat};
+use quorumlite::{
+    Backups, Config, Database, FeedInfo, FeedOptions, Node, Restore, Webhook, WebhookFormat,
+};
 use serde_json::{Value, json};
 
 use self::receiver::{Receiver, Request};
@@ -26,7 +28,7 @@ fn options(url: &str, format: WebhookFormat) -> FeedOptions {
     FeedOptions { webhook: Some(webhook), ..FeedOptions::default() }
 }
 
-async fn run(node: &Node, sql: &str) {
+async fn run(node: &Database, sql: &str) {
     node.execute(sql, ()).await.unwrap();
 }
 
@@ -116,6 +118,23 @@ async fn debezium_format() {
     run(&node, "CREATE TABLE u(a)").await;
     assert_eq!(receive().await[0]["message"]["prefix"], "schema");
     node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_feed_of_several_databases_names_them() {
+    for (format, field) in [
+        (WebhookFormat::Rqlite, "/payload/0/database"),
+        (WebhookFormat::Debezium, "/0/source/database"),
+    ] {
+        let mut receiver = Receiver::start(None);
+        let node = Node::open(with_credential(Config::new(":memory:"))).await.unwrap();
+        let databases = Some(vec!["users/*".into()]);
+        let options = FeedOptions { databases, ..options(&receiver.url, format) };
+        node.create_feed("orders", options).await.unwrap();
+        run(&node.create_database("users/ann", None).await.unwrap(), TABLE).await;
+        assert_eq!(receiver.answer(200).await.json().pointer(field).unwrap(), "users/ann");
+        node.close().await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
