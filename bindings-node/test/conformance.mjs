@@ -269,7 +269,9 @@ async function receive(subscription, isExpected) {
 }
 
 function sortedValues(row) {
-  return Object.keys(row ?? {}).sort().map((column) => row[column]);
+  return Object.keys(row ?? {})
+    .sort()
+    .map((column) => row[column]);
 }
 
 function changeRow({ op, table, oldRowid, newRowid, before, after }) {

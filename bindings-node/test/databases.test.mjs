@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Kysely, sql } from "kysely";
 import { open } from "quorumlite";
-import BetterSqlite3 from "quorumlite/compat";
 import { drizzle } from "quorumlite/drizzle";
 import { QuorumliteDialect } from "quorumlite/kysely";
 import { PrismaQuorumlite } from "quorumlite/prisma";
@@ -42,12 +41,11 @@ test("databases are created, migrated, named in tokens and dropped", async (t) =
 
 const NOTES = { version: 1, name: "notes", sql: "CREATE TABLE note(text)" };
 
-test("every driver and adapter takes a database, and leaves its node open", async (t) => {
+test("every adapter takes a database, and leaves its node open", async (t) => {
   const node = await standalone(t);
   const ann = await node.createDatabase("ann", { migrations: [NOTES] });
   const insert = "INSERT INTO note VALUES (1)";
 
-  new BetterSqlite3(ann).exec(insert).close();
   await drizzle(ann).run(insert);
   const kysely = new Kysely({ dialect: new QuorumliteDialect({ node: ann }) });
   await sql.raw(insert).execute(kysely);
@@ -57,22 +55,29 @@ test("every driver and adapter takes a database, and leaves its node open", asyn
   await prisma.dispose();
   await (await new PrismaQuorumlite({ database: node }).connect()).dispose();
 
-  assert.equal(await ann.queryValue("SELECT count(*) FROM note"), 4);
+  assert.equal(await ann.queryValue("SELECT count(*) FROM note"), 3);
 });
 
 test("a failing function stops only its own tenant", async (t) => {
   const node = await standalone(t);
   const names = ["users/ann", "users/bob", "users/eve"];
-  const tenants = await Promise.all(names.map((name) => node.createDatabase(name, { migrations: [NOTES] })));
+  const tenants = await Promise.all(
+    names.map((name) => node.createDatabase(name, { migrations: [NOTES] })),
+  );
   const cause = new Error("no such plan");
   const run = async (tx) => {
     await tx.executeMany("INSERT INTO note VALUES (?)", [[tx.database]]);
     if ((await tx.queryValue("SELECT text FROM note")) === "users/bob") throw cause;
   };
-  await assert.rejects(node.migrateDatabases("users/*", [NOTES, { version: 2, name: "fill", run }]), {
-    message: /users\/bob.*no such plan.*1 of 3/,
-    cause,
-  });
-  const notes = await Promise.all(tenants.map((tenant) => tenant.queryValue("SELECT text FROM note")));
+  await assert.rejects(
+    node.migrateDatabases("users/*", [NOTES, { version: 2, name: "fill", run }]),
+    {
+      message: /users\/bob.*no such plan.*1 of 3/,
+      cause,
+    },
+  );
+  const notes = await Promise.all(
+    tenants.map((tenant) => tenant.queryValue("SELECT text FROM note")),
+  );
   assert.deepEqual(notes, ["users/ann", null, "users/eve"]);
 });

@@ -140,7 +140,12 @@ test("update and delete take a limit", async (t) => {
   await node.executeScript(`${TABLES} INSERT INTO person VALUES (2, 'bob'), (3, 'eve');`);
   const db = drizzle(node);
   await db.update(person).set({ name: null }).orderBy(person.name).limit(2);
-  const deleted = await db.delete(person).where(sql`name IS NULL`).orderBy(person.id).limit(1).returning();
+  const deleted = await db
+    .delete(person)
+    .where(sql`name IS NULL`)
+    .orderBy(person.id)
+    .limit(1)
+    .returning();
   assert.deepEqual(deleted, [{ id: 1, name: null }]);
   assert.equal(await node.queryValue("SELECT count(*) FROM person"), 2);
 });
@@ -148,7 +153,10 @@ test("update and delete take a limit", async (t) => {
 test("a live query yields what the query object would return", async (t) => {
   const node = await standalone(t);
   await node.executeScript(TABLES);
-  const flags = sqliteTable("post", { id: integer(), hasAuthor: integer("author", { mode: "boolean" }) });
+  const flags = sqliteTable("post", {
+    id: integer(),
+    hasAuthor: integer("author", { mode: "boolean" }),
+  });
   const db = drizzle(node);
   const live = await watch(db.select().from(flags).innerJoin(person, eq(person.id, 1)));
   const result = (name) => [{ post: { id: 7, hasAuthor: true }, person: { id: 1, name } }];

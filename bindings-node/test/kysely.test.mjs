@@ -195,7 +195,8 @@ test("concurrent statements never miss a temporary table", async (t) => {
 test("a live query has the results of its plugins, and writes of any node", async (t) => {
   const [first, second] = (await cluster(t)).values();
   await first.executeScript("CREATE TABLE person(first_name); INSERT INTO person VALUES ('ann')");
-  const onCreateConnection = (connection) => connection.executeQuery(CompiledQuery.raw("PRAGMA cache_size = 10"));
+  const onCreateConnection = (connection) =>
+    connection.executeQuery(CompiledQuery.raw("PRAGMA cache_size = 10"));
   const db = kysely(t, second, { onCreateConnection }).withPlugin(new CamelCasePlugin());
   const live = await watch(db.selectFrom("person").selectAll().where("firstName", "!=", "eve"));
   assert.deepEqual(await live.next(), [{ firstName: "ann" }]);

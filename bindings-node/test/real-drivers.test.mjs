@@ -5,7 +5,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { cpSync, existsSync, rmSync } from "node:fs";
 import { createRequire, isBuiltin } from "node:module";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { describe, test } from "node:test";
 import { Worker } from "node:worker_threads";
 import { open } from "quorumlite";
@@ -246,6 +246,26 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
       await once(owner, "exit");
       db.exec("INSERT INTO t VALUES (2)");
       assert.deepEqual(column(db, "SELECT a FROM t"), [1, 2]);
+      db.close();
+    });
+
+    test("it takes a database, and leaves its node open", async (t) => {
+      const ann = await (await standalone(t)).createDatabase("ann");
+      const db = connect(ann);
+      db.exec("CREATE TABLE t AS SELECT 7 AS v");
+      db.close();
+      assert.equal(await ann.queryValue("SELECT v FROM t"), 7);
+      assert.deepEqual(await ann.node.query("SELECT name FROM sqlite_schema WHERE name = 't'"), []);
+    });
+
+    test("in a long outage its statements do not block", async (t) => {
+      const [survivor, ...others] = (await cluster(t)).values();
+      await survivor.execute("CREATE TABLE t(v)");
+      const dir = dirname((await survivor.query("PRAGMA database_list"))[0].file);
+      for (const other of others) await other.close();
+      // Together, these would block for five minutes if each waited for its timeout.
+      const db = connect(dir, { node: { timeoutMs: 3000 } });
+      for (let i = 0; i < 100; i++) assert.throws(() => db.exec("DELETE FROM t"));
       db.close();
     });
 

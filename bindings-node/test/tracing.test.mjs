@@ -4,7 +4,11 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { SpanStatusCode } from "@opentelemetry/api";
-import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import {
+  InMemorySpanExporter,
+  NodeTracerProvider,
+  SimpleSpanProcessor,
+} from "@opentelemetry/sdk-trace-node";
 import { drizzle } from "quorumlite/drizzle";
 import { standalone } from "./support.mjs";
 
@@ -32,10 +36,13 @@ test("each statement becomes a span of the request that has run it", async (t) =
 
   await provider.forceFlush();
   const spans = exporter.getFinishedSpans();
-  assert.deepEqual(spans.map((span) => [span.name, span.parentSpanContext?.spanId, span.status.code]).sort(), [
-    ["CREATE TABLE t(a)", native, SpanStatusCode.UNSET],
-    ["DELETE FROM missing", orm, SpanStatusCode.ERROR],
-  ]);
+  assert.deepEqual(
+    spans.map((span) => [span.name, span.parentSpanContext?.spanId, span.status.code]).sort(),
+    [
+      ["CREATE TABLE t(a)", native, SpanStatusCode.UNSET],
+      ["DELETE FROM missing", orm, SpanStatusCode.ERROR],
+    ],
+  );
 });
 
 test("a failing hook does not fail the write", async (t) => {

@@ -78,10 +78,10 @@ test("a conflict reruns the callback up to the retry limit", async (t) => {
     if (runs++ === 0) await node.execute("UPDATE t SET v = 10 WHERE id = 1");
     return n;
   };
-  assert.equal(await node.transaction(disturbed), 10);
+  assert.equal(await node.transaction(disturbed, { mode: "optimistic" }), 10);
   assert.deepEqual([runs, await value(node)], [2, 11]);
   runs = 0;
-  await assert.rejects(node.transaction(disturbed, { retries: 0 }), (e) => {
+  await assert.rejects(node.transaction(disturbed, { mode: "optimistic", retries: 0 }), (e) => {
     assert(e instanceof QuorumliteError);
     assert.deepEqual([e.kind, e.code, e.retryable], ["Conflict", "CONFLICT", true]);
     return true;
@@ -117,10 +117,11 @@ test("unread results cause no conflict", async (t) => {
     if (runs++ === 0) await node.execute("INSERT INTO t(v) VALUES (2)");
     return look(result);
   };
-  await node.transaction(insert(() => undefined));
+  const run = (look) => node.transaction(insert(look), { mode: "optimistic" });
+  await run(() => undefined);
   assert.equal(runs, 1);
   runs = 0;
-  assert.equal(await node.transaction(insert((result) => result.lastInsertRowid)), 5);
+  assert.equal(await run((result) => result.lastInsertRowid), 5);
   assert.equal(runs, 2);
 });
 

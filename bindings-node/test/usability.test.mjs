@@ -155,9 +155,9 @@ for (const [page, printed, options] of [
 
 test("a Date is stored as the option dates says, by every call that takes parameters", async (t) => {
   const date = new Date(-1500);
-  await assert.rejects((await standalone(t)).query("SELECT ?", [date]), /option dates/);
   await assert.rejects(open(":memory:", { dates: true }), TypeError);
   for (const [dates, v] of [
+    [undefined, "1969-12-31 23:59:58.500"],
     ["iso", "1969-12-31T23:59:58.500Z"],
     ["ms", -1500],
     ["seconds", -2],

@@ -84,7 +84,6 @@ test("an unsupported value throws an error that names the argument", async (t) =
     () => 1,
     {},
     [],
-    new Date(),
     new Map(),
     Promise.resolve(1),
     new Float64Array(1),

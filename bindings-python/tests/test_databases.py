@@ -42,17 +42,16 @@ def values(database: Node) -> list[object]:
     return [a for (a,) in database.query("SELECT a FROM t", consistency="linearizable")]
 
 
-def test_a_handle_has_the_verbs_of_a_node_and_keeps_it_open(tmp_path: Path, folder: Path) -> None:
+def test_a_database_has_the_sql_verbs_and_keeps_its_node_open(tmp_path: Path, folder: Path) -> None:
     with pytest.warns(ResourceWarning):
         ann = quorumlite.open(tmp_path / "alone").create_database("ann", folder)
         gc.collect()
-        ann.database("ann").close()
         with ann.watch("SELECT count(*) FROM t") as live:
             next(live)
             ann.enqueue("INSERT INTO t VALUES (1)").wait()
             assert next(live)[0][0] == 1
         ann.backup(tmp_path / "copy.db")
-        bob = ann.create_database("bob")
+        bob = ann.node.create_database("bob")
         bob.load(tmp_path / "copy.db")
         assert values(bob) == [1]
         with closing(dbapi2.connect(f"quorumlite:{tmp_path}/alone?database=bob")) as connection:
@@ -104,11 +103,11 @@ def test_a_device_has_only_the_databases_of_its_token(member: Node, tmp_path: Pa
     def write_elsewhere(name: str) -> None:
         bob.execute("INSERT INTO t VALUES (?) RETURNING a", [name], key=name)
         bob.create_feed(name, webhook=quorumlite.Webhook(f"http://127.0.0.1:9/{name}"))
-        bob.issue_token(name)
+        member.issue_token(name, databases=[bob.name])
         member.execute(f"CREATE TABLE '{name}'(a)")
 
     write_elsewhere(f"{MARKER}-before")
-    token = ann.issue_token("phone", "write")
+    token = member.issue_token("phone", "write", databases=[ann.name])
     with quorumlite.open(tmp_path / "phone", **dial(member, token)) as device:
         assert device.databases() == ["users/ann"]
         write_elsewhere(f"{MARKER}-after")
@@ -178,7 +177,7 @@ def test_writes_elsewhere_cause_a_device_no_traffic(member: Node, tmp_path: Path
     ann, bob = member.database("users/ann"), member.database(f"users/{MARKER}")
     with socket.create_server(("127.0.0.1", 0)) as listener:
         threading.Thread(target=relay, args=[listener], daemon=True).start()
-        options = dial(member, ann.issue_token("phone"))
+        options = dial(member, member.issue_token("phone", databases=[ann.name]))
         options["join"] = [f"127.0.0.1:{listener.getsockname()[1]}"]
         with (
             quorumlite.open(tmp_path / "phone", **options) as device,

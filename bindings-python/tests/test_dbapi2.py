@@ -96,7 +96,7 @@ def test_a_url_names_a_directory_and_its_options(tmp_path: Path) -> None:
         ("quorumlite:///data?secret=hidden&voters=x", "voters in the URL must be a number"),
         ("quorumlite:///data?secret=hidden&lisen=a:1", "no option lisen"),
         ("quorumlite:///data?secret=hidden&secret=b", "more than once"),
-        ("quorumlite:///data?secret=hidden&transaction_mode=optimistic", "Node.session"),
+        ("quorumlite:///data?secret=hidden&transaction_mode=optimistic", "Database.session"),
         ("quorumlite:///data?secret=a#hidden", "%23"),
     ):
         with pytest.raises(sqlite3.OperationalError, match=message) as caught:
@@ -171,7 +171,8 @@ def test_aio_connect_returns_a_connection_of_aiosqlite(tmp_path: Path) -> None:
     async def main() -> None:
         async with aio.open(tmp_path) as node:
             async with aio.connect(node) as first, aio.connect(tmp_path) as second:
-                assert type(first) is aio.Connection is aiosqlite.Connection
+                assert aio.Connection is aiosqlite.Connection
+                assert isinstance(first, aio.Connection)
                 await first.executescript("CREATE TABLE t(a); INSERT INTO t VALUES (7)")
                 assert await second.execute_fetchall("SELECT a FROM t") == [(7,)]
             assert await node.query("SELECT a FROM t") == [(7,)]

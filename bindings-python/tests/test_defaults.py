@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -36,13 +37,15 @@ def test_threads_use_row_ids_without_conflicts_across_a_failover(
 
 def test_a_stop_also_disconnects_the_handles_of_the_application() -> None:
     async def main() -> None:
-        async with await AsyncCluster.start(timeout=HANG) as cluster:
-            async with aio.open(cluster.urls[1], timeout=HANG) as own:
-                await cluster.stop(1)
-                assert own.status().suspended
-                await cluster.nodes[0].execute("CREATE TABLE t(a)")
-                await cluster.restart(1)
-                assert await own.query_value("SELECT count(*) FROM t") == 0
+        async with (
+            await AsyncCluster.start(timeout=HANG) as cluster,
+            aio.open(cluster.urls[1], timeout=HANG) as own,
+        ):
+            await cluster.stop(1)
+            assert own.status().suspended
+            await cluster.nodes[0].execute("CREATE TABLE t(a)")
+            await cluster.restart(1)
+            assert await own.query_value("SELECT count(*) FROM t") == 0
 
     asyncio.run(main())
 
@@ -90,18 +93,34 @@ def test_a_write_that_times_out_in_flight_may_be_applied(quorumlite_cluster: Clu
     leader = quorumlite_cluster.leader()
     node = quorumlite_cluster.nodes[leader]
     node.execute("CREATE TABLE t(a)")
-    with pytest.raises(quorumlite.Error) as raised, node.transaction(timeout=2) as tx:
-        tx.execute("INSERT INTO t VALUES (1)")
-        for follower in {0, 1, 2} - {leader}:
-            quorumlite_cluster.stop(follower)
+
+    def insert_and_lose_the_majority() -> None:
+        with node.transaction(timeout=2) as tx:
+            tx.execute("INSERT INTO t VALUES (1)")
+            for follower in {0, 1, 2} - {leader}:
+                quorumlite_cluster.stop(follower)
+
+    with pytest.raises(quorumlite.Error) as raised:
+        insert_and_lose_the_majority()
     quorumlite_cluster.restart()
     # Whether the commit had reached the leader's log depends on when that noticed the outage.
     assert raised.value.maybe_applied or node.query("SELECT * FROM t") == []
     assert not (raised.value.maybe_applied and raised.value.retryable)
 
 
-def test_the_level_of_a_node_applies_to_its_drivers(tmp_path: Path) -> None:
-    with quorumlite.open(tmp_path, consistency="none") as node:
-        connection = dbapi2.connect(node.create_database("ann"))
-        assert "none" in connection.execute("PRAGMA quorumlite_options").fetchone()[0]
-        connection.close()
+def test_the_level_of_a_node_applies_to_its_drivers() -> None:
+    with Cluster.start(consistency="session", read_leases=False, timeout=HANG) as cluster:
+        ann = cluster.nodes[0].create_database("ann")
+        ann.execute_script("CREATE TABLE t(a); INSERT INTO t VALUES (1)")
+        cluster.stop(1)
+        cluster.stop(2)
+        with closing(dbapi2.connect(ann)) as connection:
+            assert connection.execute("SELECT a FROM t").fetchall() == [(1,)]
+
+
+def test_a_cluster_may_have_one_node() -> None:
+    with Cluster.start(1, timeout=HANG) as cluster:
+        cluster.nodes[0].execute("CREATE TABLE t AS SELECT 7")
+        cluster.stop(0)
+        cluster.restart()
+        assert cluster.nodes[cluster.leader()].query_value("SELECT * FROM t") == 7

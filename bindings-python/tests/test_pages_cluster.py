@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 import sites
-from conftest import HANG
+from conftest import HANG, until
 from machines import TOOL, eventually
 from sites import RemoteError, Site, flip_bit, start
 from skips import skip_without
@@ -191,6 +191,8 @@ def test_a_commit_without_a_majority_has_a_code_of_its_own(three: list[Site]) ->
     assert "may still be applied" in a.errors()
     for site in (b, c):
         site.signal(signal.SIGCONT)
+    # Until there is a leader, new statements fail at once.
+    until(lambda: a.status()["leader_id"])
     rows = a.run("db.execute('INSERT INTO t VALUES (3)'); db.execute('SELECT v FROM t').fetchall()")
     assert rows in ([[1], [3]], [[1], [2], [3]])
     assert b.sql(ROWS) == rows

@@ -32,7 +32,7 @@ def test_a_block_reads_its_writes_and_commits_at_its_end(node: quorumlite.Node) 
 def test_counters_read_after_the_block_are_the_committed_ones(
     node: quorumlite.Node,
 ) -> None:
-    with node.transaction() as tx:
+    with node.transaction(mode="optimistic") as tx:
         result = tx.execute("INSERT INTO t(v) VALUES ('mine')")
         node.execute("INSERT INTO t(v) VALUES ('before')")
     (rowid,) = node.query("SELECT id FROM t WHERE v = 'mine'")[0]
@@ -98,7 +98,7 @@ def test_a_block_is_one_attempt(node: quorumlite.Node) -> None:
     node.execute("INSERT INTO t VALUES (1, 0)")
 
     def add() -> None:
-        with node.transaction() as tx:
+        with node.transaction(mode="optimistic") as tx:
             (n,) = tx.query("SELECT v FROM t WHERE id = 1")[0]
             node.execute("UPDATE t SET v = 10 WHERE id = 1")
             tx.execute("UPDATE t SET v = ? WHERE id = 1", [n + 1])
@@ -118,7 +118,8 @@ def test_a_function_is_retried_on_conflict(node: quorumlite.Node) -> None:
         return n
 
     with ThreadPoolExecutor(8) as threads:
-        seen = list(threads.map(lambda _: node.run_in_transaction(add), range(40)))
+        runs = [threads.submit(node.run_in_transaction, add, mode="optimistic") for _ in range(40)]
+    seen = [run.result() for run in runs]
     assert sorted(seen) == list(range(40))
 
     def disturbed(tx: quorumlite.Transaction) -> None:
@@ -126,7 +127,7 @@ def test_a_function_is_retried_on_conflict(node: quorumlite.Node) -> None:
         node.execute("UPDATE t SET v = v + 1 WHERE id = 1")
 
     with pytest.raises(quorumlite.ConflictError):
-        node.run_in_transaction(disturbed, retries=1)
+        node.run_in_transaction(disturbed, mode="optimistic", retries=1)
     assert node.query("SELECT v FROM t")[0][0] == 42
 
 

@@ -7,7 +7,6 @@ import fractions
 import math
 import random
 import types
-import uuid
 from collections import OrderedDict, UserDict, UserList, deque
 from typing import Any
 
@@ -87,9 +86,7 @@ def test_negative_zero(node: quorumlite.Node) -> None:
 REFUSED: list[Any] = [
     decimal.Decimal("1.5"),
     fractions.Fraction(1, 2),
-    datetime.datetime(2020, 1, 1, tzinfo=datetime.timezone.utc),
-    datetime.date(2020, 1, 1),
-    uuid.UUID(int=5),
+    datetime.timedelta(days=1),
     1j,
     [1],
     (1,),

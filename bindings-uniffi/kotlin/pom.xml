@@ -37,10 +37,11 @@
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <kotlin.version>2.4.21</kotlin.version>
-    <!-- The oldest Kotlin that can use the jar. It must be able to read these two libraries as well. -->
+    <!-- The oldest Kotlin that can use the jar. It must be able to read these three libraries as well. -->
     <kotlin.oldest>2.0</kotlin.oldest>
     <stdlib.version>2.0.21</stdlib.version>
     <coroutines.version>1.9.0</coroutines.version>
+    <serialization.version>1.7.3</serialization.version>
     <jna.version>5.19.1</jna.version>
     <junit.version>5.14.4</junit.version>
     <quorumlite.opens>300</quorumlite.opens>
@@ -66,6 +67,13 @@
       <groupId>org.jetbrains.kotlinx</groupId>
       <artifactId>kotlinx-coroutines-core-jvm</artifactId>
       <version>${coroutines.version}</version>
+    </dependency>
+    <!-- For `decode`. An application with @Serializable classes has its own version. -->
+    <dependency>
+      <groupId>org.jetbrains.kotlinx</groupId>
+      <artifactId>kotlinx-serialization-core-jvm</artifactId>
+      <version>${serialization.version}</version>
+      <optional>true</optional>
     </dependency>
     <dependency>
       <groupId>net.java.dev.jna</groupId>
@@ -179,9 +187,19 @@
                 <arg>-Xsuppress-version-warnings</arg>
                 <arg>-Werror</arg>
               </args>
+              <compilerPlugins>
+                <plugin>kotlinx-serialization</plugin>
+              </compilerPlugins>
             </configuration>
           </execution>
         </executions>
+        <dependencies>
+          <dependency>
+            <groupId>org.jetbrains.kotlin</groupId>
+            <artifactId>kotlin-maven-serialization</artifactId>
+            <version>${kotlin.version}</version>
+          </dependency>
+        </dependencies>
       </plugin>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>

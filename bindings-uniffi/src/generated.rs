@@ -182,6 +182,7 @@ pub struct Config {
     pub database: Option<String>,
     pub failure_timeout: Option<f64>,
     pub max_cache_bytes: Option<u64>,
+    pub start_timeout: Option<f64>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -326,6 +327,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.max_cache_bytes {
             out = out.max_cache_bytes(v);
+        }
+        if let Some(v) = seconds("start_timeout", from.start_timeout)? {
+            out = out.start_timeout(v);
         }
         let out = quorumlite::driver::apply_url(out)?;
         out.validate()?;
@@ -610,6 +614,7 @@ pub struct FeedInfo {
     pub webhook_url: Option<String>,
     pub paused: bool,
     pub error: Option<String>,
+    pub databases: Vec<String>,
 }
 
 impl From<quorumlite::FeedInfo> for FeedInfo {
@@ -627,6 +632,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             webhook_url: from.webhook_url,
             paused: from.paused,
             error: from.error,
+            databases: from.databases,
         }
     }
 }

@@ -24,7 +24,6 @@ const node = await open(`${DATA}/n${i}`, {
   listen: peers[i - 1],
   peers,
   secret: SECRET,
-  timeoutMs: 60_000, // time to start the others
 });
 await node.execute("CREATE TABLE IF NOT EXISTS note(id INTEGER PRIMARY KEY, text TEXT NOT NULL)");
 
@@ -41,8 +40,7 @@ app.post("/notes", { schema: { body } }, async (request, reply) => {
 });
 
 app.get("/notes", () =>
-  // Sees all acknowledged writes. The default reads the local replica, in microseconds.
-  node.query("SELECT * FROM note ORDER BY id DESC LIMIT 100", [], { consistency: "linearizable" }),
+  node.query("SELECT * FROM note ORDER BY id DESC LIMIT 100"),
 );
 
 app.setErrorHandler((error, _request, reply) => {

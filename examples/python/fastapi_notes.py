@@ -38,7 +38,6 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         listen=PEERS[number - 1],
         peers=PEERS,
         secret=os.environ.get("SECRET", "change me"),
-        timeout=60,
     ) as node:
         await node.execute(
             """CREATE TABLE IF NOT EXISTS note(
@@ -64,8 +63,7 @@ Node = Annotated[aio.AsyncNode, Depends(opened)]
 @app.get("/notes")
 async def notes(node: Node) -> list[dict[str, Any]]:
     """List the notes from all processes."""
-    # See other processes' latest writes. The default reads the local replica immediately.
-    rows = await node.query("SELECT * FROM note ORDER BY id", consistency="linearizable")
+    rows = await node.query("SELECT * FROM note ORDER BY id")
     return [dict(row) for row in rows]
 
 

@@ -35,7 +35,7 @@ app = FastAPI(lifespan=lifespan)
 async def notes(request: Request) -> list[dict[str, Any]]:
     """List the notes from all processes."""
     node: aio.AsyncNode = request.app.state.node
-    return [dict(row) for row in await node.query("SELECT * FROM note", consistency="linearizable")]
+    return [dict(row) for row in await node.query("SELECT * FROM note")]
 
 
 @app.post("/notes", status_code=201)

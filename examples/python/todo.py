@@ -43,7 +43,7 @@ class Handler(BaseHTTPRequestHandler):
 
     node: quorumlite.Node
 
-    def database(self) -> quorumlite.Node:
+    def database(self) -> quorumlite.Database:
         """The database of the request's user. Their first visit creates it."""
         name = "users/" + parse_qs(urlsplit(self.path).query).get("user", ["ann"])[0]
         with suppress(quorumlite.ConfigError):
@@ -117,7 +117,6 @@ def main(number: int) -> None:
         listen=PEERS[number - 1],
         peers=PEERS,
         secret=os.environ.get("SECRET", "change me"),
-        timeout=60,
     ) as node:
         node.migrate_databases("users/*", MIGRATIONS)
         Handler.node = node

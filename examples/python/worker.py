@@ -58,7 +58,6 @@ def main() -> None:
         listen=PEERS[given.number - 1],
         peers=PEERS,
         secret=os.environ.get("SECRET", "change me"),
-        timeout=60,
     ) as node:
         node.execute(
             """CREATE TABLE IF NOT EXISTS job(

@@ -1,7 +1,7 @@
 """Compares the CPU time of a point read among few tenants and among many (`make bench-tenants`).
 
-Each tenant has a database with 40 tables, and the reads visit the tenants in turn. The exit status is
-1 if a read among many takes more than twice the CPU time of one among few.
+Each tenant has a database with 40 tables, and the reads visit the tenants in turn. The exit status
+is 1 if a read among many takes more than twice the CPU time of one among few.
 """
 
 import argparse

@@ -162,7 +162,7 @@ def check_error(step: Step, error: Exception) -> str | None:
     """Compares an error's name, where this Python knows it (3.11 and newer)."""
     if step.error is None:
         return f"failed: {error!r}"
-    kind, code = step.error
+    kind, code, _ = step.error
     name = getattr(error, "sqlite_errorname", None)
     if name == "unknown":
         name = NAMES_UNKNOWN_TO_PYTHON.get(getattr(error, "sqlite_errorcode", 0), name)

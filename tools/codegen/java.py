@@ -14,11 +14,13 @@ from kotlin_syntax import Member, Parameter, read_class
 from paths import ROOT, TEMPLATES
 from style import block_comment, lower_first
 
-HANDLES = ["Node", "Session", "Transaction", "Lock", "Feed", "QueuedWrite", "Outbox"]
+HANDLES = ["Database", "Node", "Session", "Transaction", "Lock", "Feed", "QueuedWrite", "Outbox"]
+# These have generated methods in a base class, and need no scope for their calls.
+MAIN_HANDLES = {"Database", "Node"}
 # Java has no named arguments. Each class holds the optional parameters of its first verb.
 OPTIONS = {
-    "WriteOptions": ["execute", "executeBatch", "enqueue"],
-    "ReadOptions": ["query", "queryStream"],
+    "WriteOptions": ["execute", "executeBatch", "executeMany", "enqueue"],
+    "ReadOptions": ["query", "queryOne", "queryStream"],
     "FeedOptions": ["createFeed"],
     "TransactionOptions": ["transaction"],
     "SessionOptions": ["session"],
@@ -28,7 +30,7 @@ OPTIONS = {
 OPTIONS_BY_VERB = {verb: options for options, verbs in OPTIONS.items() for verb in verbs}
 KOTLIN_ONLY = {"withLock", "commits"}
 RENAMED = {"await": "result", "awaitLost": "lost"}
-PROPERTIES_AS_METHODS = {"inTransaction", "outbox"}
+PROPERTIES_AS_METHODS = {"inTransaction", "node", "outbox"}
 # Arguments of `promise`. A handle that arrives after a cancellation must be released.
 PROMISES = {
     "transaction": "(CoroutineStart.DEFAULT)",
@@ -43,7 +45,7 @@ IMPORTS, *CLASSES = re.split(r"(?m)^(?=/\*\*)", (TEMPLATES / "Async.kt").read_te
 
 
 def read_comments() -> dict[str, str]:
-    """The sections of templates/Async.md, by their titles such as "Node.execute"."""
+    """The sections of templates/Async.md, by their titles such as "Node.lock"."""
     comments = {}
     for section in re.split(r"(?m)^## ", (TEMPLATES / "Async.md").read_text("utf-8"))[1:]:
         title, _, text = section.partition("\n")
@@ -60,15 +62,20 @@ def is_for_java(member: Member) -> bool:
 
 @cache
 def members(handle: str) -> list[Member]:
-    classes = ["Verbs", "Node"] if handle == "Node" else [handle]
+    classes = [f"{handle}Verbs", handle] if handle in MAIN_HANDLES else [handle]
     found = [
         member for name in classes for member in read_class(ROOT / FOLDER / f"{name}.kt", name)
     ]
     return [member for member in found if is_for_java(member)]
 
 
+def handle_of(verb: str) -> str:
+    return "Database" if any(member.name == verb for member in members("Database")) else "Node"
+
+
 def first_verb(options: str) -> Member:
-    return next(member for member in members("Node") if member.name == OPTIONS[options][0])
+    name = OPTIONS[options][0]
+    return next(member for member in members(handle_of(name)) if member.name == name)
 
 
 def option_fields(options: str) -> list[Parameter]:
@@ -95,7 +102,7 @@ def to_kotlin(parameter: Parameter, value: str) -> str:
 
 def signature(handle: str, member: Member) -> tuple[list[Parameter], list[str]]:
     """The parameters in Java, and the arguments that they become in Kotlin."""
-    options = OPTIONS_BY_VERB.get(member.name) if handle == "Node" else None
+    options = OPTIONS_BY_VERB.get(member.name) if handle in MAIN_HANDLES else None
     declared = {}
     arguments = []
     for parameter in member.parameters or []:
@@ -121,7 +128,7 @@ def delegate(handle: str, member: Member, comment: str):
     result = member.result
     if (returned := result.removesuffix("?")) in HANDLES:
         safe_call = "?" if result.endswith("?") else ""
-        scope = "" if returned == "Node" else ", calls"
+        scope = "" if returned in MAIN_HANDLES else ", calls"
         call += f"{safe_call}.let {{ Async{returned}(it{scope}) }}"
         result = f"Async{result}"
 
@@ -175,14 +182,14 @@ def comment_for(handle: str, member: Member, written: str | None) -> str:
 
 
 def async_class(handle: str):
-    template = next(text for text in CLASSES if f"public class Async{handle}" in text)
+    template = next(text for text in CLASSES if f" class Async{handle}" in text)
     header, own_members = template.split(" {\n", 1)
     comments = read_comments()
     yield f"{IMPORTS}{header} {{"
     for member in members(handle):
         # Only the first overload takes the written comment.
         comment = comment_for(handle, member, comments.pop(f"{handle}.{member.name}", None))
-        if f"\n    public fun {member.name}(" in f"\n{own_members}":
+        if re.search(rf"(?m)^    public fun (<.+> )?{member.name}\(", own_members):
             continue
         if any(parameter.is_vararg for parameter in member.parameters or []):
             yield from sql_overloads(handle, member, comment)
@@ -194,15 +201,16 @@ def async_class(handle: str):
 def option_doc(verb: Member, name: str) -> str:
     found = re.search(rf"@param {name} (.*(?:\n  .*)*)", verb.doc)
     if not found:
-        sys.exit(f"Node.kt: `{verb.name}` must document `@param {name}`")
+        sys.exit(f"{handle_of(verb.name)}.kt: `{verb.name}` must document `@param {name}`")
     # Links to methods lead to Java's.
-    return re.sub(r"\[(?=[a-z]\w*])", "[AsyncNode.", " ".join(found[1].split()))
+    return re.sub(r"\[(?=[a-z]\w*])", f"[Async{handle_of(verb.name)}.", " ".join(found[1].split()))
 
 
 def option_class(name: str):
     verb = first_verb(name)
     fields = [in_java(parameter) for parameter in option_fields(name)]
-    yield f"/** Options for [AsyncNode.{verb.name}]. Each method returns a modified copy. */"
+    link = f"[Async{handle_of(verb.name)}.{verb.name}]"
+    yield f"/** Options for {link}. Each method returns a modified copy. */"
     yield f"public class {name} private constructor("
     for field in fields:
         yield f"    internal val {field.name}: {field.type},"

@@ -101,14 +101,17 @@ def input_class(struct: Type):
     for field in struct.fields:
         yield f"{doc(field)}\n    val {parameter(field)},"
     yield ") {"
-    shown = "..."
+    shown = f'"{struct.name}(...)"'
     if struct is CONFIG:
         yield "    /** The defaults for a directory. Use `copy` to set other options. */"
         yield "    public constructor(dir: java.nio.file.Path) : this(dir.toString())\n"
         names = [camel(field.name) for field in struct.fields]
-        shown = ", ".join(f"{name}={REDACTED.get(name, f'${name}')}" for name in names)
+        # R8 writes invalid bytecode for one string template with this many values.
+        parts = [f"{name}={REDACTED.get(name, f'${name}')}" for name in names]
+        listed = ", ".join(f'"{part}"' for part in parts)
+        shown = f'listOf({listed}).joinToString(prefix = "Config(", postfix = ")")'
     yield "    /** Omits secrets, so that they cannot reach a log. */"
-    yield f'    override fun toString(): String = "{struct.name}({shown})"\n}}'
+    yield f"    override fun toString(): String = {shown}\n}}"
     yield f"\ninternal fun {struct.name}.toNative() = {FFI}.{struct.name}("
     for field in struct.fields:
         yield native_argument(field, null_mark(field))

@@ -1,26 +1,35 @@
-"""Kotlin: the public methods of `Node` that follow from the core's verbs and options.
+"""Kotlin: the methods of `Database` and `Node` that follow from the core's verbs and options.
 
-An `internal override` in Node.kt takes a `Statement` or a struct of options. Its public forms have
-the same comment, and take SQL with its parameters, and each option by name.
+An `internal override` in Database.kt takes a `Statement` or a struct of options. Its public forms
+have the same comment, and take SQL with its parameters, and each option by name. A last parameter
+`Class<T>` becomes a reified type.
 """
 
 import re
 from dataclasses import replace
 
-from definitions import CALLS, VERBS, Verb, call_fields
+from definitions import CALLS, VERBS_BY_HANDLE, Verb, call_fields
 from kotlin import FFI, FOLDER, INDENT, STYLE, result_type, to_public, type_of
 from kotlin_syntax import Member, Parameter, read_class
 from paths import ROOT
 from style import block_comment, camel, lower_first, rename_error_kinds
 
-HEAD = """
+DATABASE_HEAD = """
 import kotlin.time.Duration
 import kotlinx.coroutines.flow.Flow
 import java.io.OutputStream
 
-/** The generated methods of [Node]. */
-public abstract class Verbs internal constructor() {
+/** The generated methods of [Database]. */
+public abstract class DatabaseVerbs internal constructor() {
     internal abstract suspend fun <T> call(work: suspend (io.quorumlite.ffi.NativeNode) -> T): T"""
+NODE_HEAD = """\
+package io.quorumlite
+
+import io.quorumlite.ffi.NativeNode
+import kotlin.time.Duration
+
+/** The generated methods of [Node]. */
+public abstract class NodeVerbs internal constructor(node: NativeNode) : Database(node, null) {"""
 # By the core's type: the type of a verb's argument, and its check.
 ARGUMENTS = {
     "&str": ("String", 'text({0}, "{0}")'),
@@ -62,7 +71,9 @@ def simple_verb(verb: Verb):
 
 
 def signature(member: Member, parameters: list[Parameter]) -> str:
-    keywords = "suspend fun" if "suspend" in member.modifiers else "fun"
+    keywords = "inline fun" if "reified" in member.generics else "fun"
+    if "suspend" in member.modifiers:
+        keywords = f"suspend {keywords}"
     declared = ", ".join(map(str, parameters))
     return f"{keywords} {member.generics}{member.name}({declared}): {member.result}"
 
@@ -97,32 +108,50 @@ def overloads(member: Member):
     comment = re.sub(r"(?m)^(?=     \*( @throws|/))", lambda _: notes, member.comment, count=1)
 
     yield f"\n    internal abstract {signature(member, member.parameters)}\n"
-    if declared[0].type != "Statement":
+    if declared[0].type == "Statement":
+        yield from sql_overloads(member, comment, declared, arguments)
+    else:
         yield f"    {comment}"
         yield from forward("public", member, declared, arguments)
-        return
-    if notes:  # Java calls this one.
+
+
+def sql_overloads(member: Member, comment: str, declared: list[Parameter], arguments: list[str]):
+    """`declared` and `arguments` begin with the `Statement`."""
+    options = declared[1:]
+    values = arguments[1:]
+    is_typed = declared[-1].type == "Class<T>"
+    if options:  # Java and the inline forms call this one.
+        visibility = "@PublishedApi internal" if is_typed else "internal"
         without_defaults = [replace(parameter, default=None) for parameter in declared]
-        yield from forward("internal", member, without_defaults, arguments)
+        yield from forward(visibility, member, without_defaults, arguments)
         yield ""
+    if is_typed:
+        member = replace(member, generics=member.generics.replace("<", "<reified "))
+        options = options[:-1]
+        values = [*(option.name for option in options), "T::class.java"]
     for params, value, brief_comment in SQL_FORMS:
-        parameters = [Parameter("sql", "String"), params, *declared[1:]]
+        parameters = [Parameter("sql", "String"), params, *options]
         yield f"    {brief_comment or comment}"
-        yield from forward(
-            "public", member, parameters, [f"Statement(sql, {value})", *arguments[1:]]
-        )
+        yield from forward("public", member, parameters, [f"Statement(sql, {value})", *values])
         yield ""
 
 
-def verbs():
+def database_verbs():
     yield "package io.quorumlite\n"
-    yield "\n".join(f"import {FFI}.{name}" for name in CALLS) + HEAD
-    for member in read_class(ROOT / FOLDER / "Node.kt", "Node"):
+    yield "\n".join(f"import {FFI}.{name}" for name in CALLS) + DATABASE_HEAD
+    for member in read_class(ROOT / FOLDER / "Database.kt", "Database"):
         if member.modifiers[:2] == ["internal", "override"]:
             yield from overloads(member)
-    for verb in VERBS:
+    for verb in VERBS_BY_HANDLE["Database"]:
         yield from simple_verb(verb)
     yield "}"
 
 
-FILES = {f"{FOLDER}/Verbs.kt": verbs}
+def node_verbs():
+    yield NODE_HEAD
+    for verb in VERBS_BY_HANDLE["Node"]:
+        yield from simple_verb(verb)
+    yield "}"
+
+
+FILES = {f"{FOLDER}/DatabaseVerbs.kt": database_verbs, f"{FOLDER}/NodeVerbs.kt": node_verbs}

@@ -17,6 +17,10 @@ TYPES = {
 }
 TO_NATIVE = {"enum": ".native", "struct": "?.native", "time": "?.timeIntervalSince1970"}
 EMPTY = {"addresses": "[]", "map": "[:]"}
+AUTOMATIC_DOC = (
+    "Chooses no level, so that the default applies. It takes the place of `nil`, because `.none` "
+    "of an optional `Consistency` would mean `nil` and not that level."
+)
 
 
 def rename(name: str) -> str:
@@ -30,9 +34,17 @@ def doc(item: Field | Type) -> str:
     return wrap(STYLE.doc(item), "    /// " if isinstance(item, Field) else "/// ")
 
 
+def has_automatic(type_name: str) -> bool:
+    """Whether this is an enum with the case `none`, which therefore must never be optional."""
+    cases = ENUMS[type_name].fields if type_name in ENUMS else []
+    return any(camel(case.name) == "none" for case in cases)
+
+
 def default(option: Field) -> str | None:
     if option.required:
         return None
+    if has_automatic(option.type):
+        return ".automatic"
     if option.kind == "enum" and option.default:
         return f".{camel(option.default)}"
     return option.default or EMPTY.get(option.check, "nil")
@@ -56,8 +68,14 @@ def public_enum(enum: Type):
         name = camel(variant.name)
         yield f"{doc(variant)}\n    case {name}"
         cases += f"        case .{name}: .{name}\n"
-    yield f"\n    var native: QuorumliteFFI.{enum.name} {{"
-    yield f"        switch self {{\n{cases}        }}\n    }}"
+    if has_automatic(enum.name):
+        yield f"{wrap(AUTOMATIC_DOC, '    /// ')}\n    case automatic"
+        yield f"\n    var native: QuorumliteFFI.{enum.name}? {{"
+        present = cases.replace(": .", f": QuorumliteFFI.{enum.name}.")
+        yield f"        switch self {{\n{present}        case .automatic: nil\n        }}\n    }}"
+    else:
+        yield f"\n    var native: QuorumliteFFI.{enum.name} {{"
+        yield f"        switch self {{\n{cases}        }}\n    }}"
     yield f"\n    init(_ native: QuorumliteFFI.{enum.name}) {{"
     yield f"        self = switch native {{\n{cases}        }}\n    }}\n}}"
 

@@ -1,13 +1,14 @@
-"""Swift: the public methods of `Node` that follow from the core's verbs and options.
+"""Swift: the public methods of `Database` and `Node` that follow from the core's verbs and options.
 
-A documented internal method in Node.swift takes a struct of options. Its public form has the same
-comment, and takes each option by name, and SQL with its parameters instead of a `Statement`.
+A documented internal method in Database.swift or Node.swift takes a struct of options. Its public
+form has the same comment, and takes each option by name, and SQL with its parameters instead of a
+`Statement`.
 """
 
-from definitions import VERBS, Field, Verb, call_fields
+from definitions import VERBS_BY_HANDLE, Field, Verb, call_fields
 from paths import ROOT
 from style import camel, lower_first, rename_error_kinds, wrap
-from swift import FOLDER, STYLE, declaration, type_of
+from swift import FOLDER, STYLE, declaration, has_automatic, type_of
 from swift_syntax import Method, read_internal_methods
 
 # By the core's type: a verb's parameter.
@@ -53,8 +54,8 @@ def simple_verb(verb: Verb):
 
 
 def option_parameter(field: Field) -> str:
-    if field.type == "Consistency":
-        return declaration(field, optional=False)
+    if has_automatic(field.type):
+        return f"{declaration(field, optional=False)} = .automatic"
     if field.kind == "bool":
         return f"{declaration(field, optional=False)} = false"
     return f"{declaration(field, optional=True)} = nil"
@@ -62,7 +63,7 @@ def option_parameter(field: Field) -> str:
 
 def option_argument(field: Field) -> str:
     name = camel(field.name)
-    if field.type == "Consistency":
+    if has_automatic(field.type):
         return f"{name}: {name}.native"
     if field.kind == "enum":
         return f"{name}: {name}?.native"
@@ -74,8 +75,7 @@ def option_note(field: Field) -> str:
     return wrap(note, "    /// ", "    ///   ") + "\n"
 
 
-def public_form(method: Method, has_level: bool):
-    """The level has its own overload, because `.none` would otherwise mean `Optional.none`."""
+def public_form(method: Method):
     declared = []
     arguments = []
     notes = ""
@@ -86,7 +86,6 @@ def public_form(method: Method, has_level: bool):
         elif parameter.name == "options":
             names = [each.name for each in method.parameters]
             fields = call_fields(parameter.type, method.name, names)
-            fields = [field for field in fields if has_level or field.type != "Consistency"]
             declared.extend(map(option_parameter, fields))
             notes = "".join(map(option_note, fields))
             value = f"{parameter.type}({', '.join(map(option_argument, fields))})"
@@ -113,16 +112,14 @@ def public_form(method: Method, has_level: bool):
 
 
 def verbs():
-    yield "import Foundation\ninternal import QuorumliteFFI\n\nextension Node {"
-    for method in read_internal_methods(ROOT / FOLDER / "Node.swift"):
-        without_level = list(public_form(method, has_level=False))
-        with_level = list(public_form(method, has_level=True))
-        yield from without_level
-        if with_level != without_level:
-            yield from with_level
-    for verb in VERBS:
-        yield from simple_verb(verb)
-    yield "}"
+    yield "import Foundation\ninternal import QuorumliteFFI"
+    for handle, simple_verbs in VERBS_BY_HANDLE.items():
+        yield f"\nextension {handle} {{"
+        for method in read_internal_methods(ROOT / FOLDER / f"{handle}.swift"):
+            yield from public_form(method)
+        for verb in simple_verbs:
+            yield from simple_verb(verb)
+        yield "}"
 
 
 FILES = {f"{FOLDER}/Verbs.swift": verbs}

@@ -62,6 +62,18 @@ def test_a_new_option_and_status_field_reach_every_language(copy):
     assert generate(copy, "--check").returncode == 0
 
 
+def test_a_consistency_level_is_never_optional_in_swift(copy):
+    """Otherwise `.none` would mean `nil`."""
+    place = "core/src/options.rs", "pub struct WriteOptions {\n"
+    insert(copy, place, "/// A level.\n    pub nap_level: Option<Consistency>,")
+    generate(copy)
+    sources = (copy / "bindings-uniffi/swift/Sources/Quorumlite").glob("*.swift")
+    text = "".join(path.read_text("utf-8") for path in sources)
+    assert "napLevel: Consistency = .automatic" in text
+    assert "public var consistency: Consistency\n" in text
+    assert ": Consistency?" not in text
+
+
 def test_a_new_call_option_reaches_every_language(copy):
     place = "core/src/options.rs", "pub struct ReadOptions {\n"
     insert(copy, place, "/// A nap.\n    pub nap_time: Option<Duration>,")
@@ -74,6 +86,7 @@ def test_a_new_call_option_reaches_every_language(copy):
         "napTimeMs?: number",
         "nap_time: float | None",
         "fun query(sql: String, vararg params: Any?, napTime: Duration? = null",
+        "<reified T : Any> queryValue(sql: String, vararg params: Any?, napTime: Duration? = null",
         "fun napTime(napTime: Duration): ReadOptions",
         "func query(_ sql: String, _ params: Params = [], napTime: TimeInterval? = nil",
     ]:

@@ -97,14 +97,18 @@ def write_zip(path, files, compression=zipfile.ZIP_DEFLATED):
     return path
 
 
-def compile_kotlin(name, sources, libraries):
+def compile_kotlin(name, sources, libraries, plugins=()):
     """Returns the jar."""
     say(f"compiling {name}")
     out, oldest = BUILD / f"{name}.jar", jar_setting("kotlin.oldest")
-    compiler = resolve(f"org.jetbrains.kotlin:kotlin-compiler:{jar_setting('kotlin.version')}")
+    version = jar_setting("kotlin.version")
+    compiler = resolve(f"org.jetbrains.kotlin:kotlin-compiler-embeddable:{version}")
     options = ["-no-stdlib", "-no-reflect", "-Xjdk-release=11", "-Xsuppress-version-warnings"]
     options += ["-language-version", oldest, "-api-version", oldest, "-module-name", name]
     options += ["-cp", class_path([*libraries, *resolve(FRAMEWORK)]), "-d", out]
+    for plugin in plugins:
+        [jar, *_] = resolve(f"org.jetbrains.kotlin:{plugin}:{version}")
+        options.append(f"-Xplugin={jar}")
     main_class = "org.jetbrains.kotlin.cli.jvm.K2JVMCompiler"
     run(*JAVA, "-cp", class_path(compiler), main_class, *options, *sources)
     return out

@@ -19,6 +19,7 @@ from android_package import (
     class_path,
     compile_kotlin,
     extract,
+    jar_setting,
     jars,
     read_zip,
     resolve,
@@ -48,6 +49,9 @@ AAPT2 = "com.android.tools.build:aapt2:9.5.3-16666295:jar:linux"
 SNIFFER = "org.codehaus.mojo:animal-sniffer:1.28"
 SIGNATURE = "net.sf.androidscents.signature:android-api-level-26:8.0.0_r2:signature"
 JUNIT = "junit:junit:4.13.2"
+SERIALIZATION = (
+    f"org.jetbrains.kotlinx:kotlinx-serialization-core-jvm:{jar_setting('serialization.version')}"
+)
 ROBOLECTRIC = "org.robolectric:robolectric:4.18.1"
 # Robolectric and AndroidX refer to classes of later versions.
 NEWER_FRAMEWORK = "org.robolectric:android-all:15-robolectric-13954326"
@@ -176,8 +180,9 @@ def junit(libraries, tests, *options):
 
 def check_behaviour(aar):
     """Runs the AAR's classes with the native library for Linux."""
-    libraries = [aar, *resolve(*DEPENDENCIES, ROBOLECTRIC, JUNIT)]
-    tests = compile_kotlin("tests", [EXAMPLE, ANDROID / "src/test"], libraries)
+    libraries = [aar, *resolve(*DEPENDENCIES, SERIALIZATION, ROBOLECTRIC, JUNIT)]
+    plugins = ["kotlin-serialization-compiler-plugin-embeddable"]
+    tests = compile_kotlin("tests", [EXAMPLE, ANDROID / "src/test"], libraries, plugins)
 
     say("the hooks and the example's screens, under Robolectric")
     junit(
@@ -191,7 +196,8 @@ def check_behaviour(aar):
     say("the example's data layer and both call paths, after R8")
     names = ["io.quorumlite.todo.TodoStoreTest", "io.quorumlite.android.ShrinkingTest"]
     keep = f"-keep class {', '.join(names)} {{ *; }}"
-    shrunk = shrink("shrunk.jar", [tests, aar, *resolve(*DEPENDENCIES)], keep, "--classfile")
+    inputs = [tests, aar, *resolve(*DEPENDENCIES, SERIALIZATION)]
+    shrunk = shrink("shrunk.jar", inputs, keep, "--classfile")
     junit([shrunk, *resolve(JUNIT)], names)
 
 

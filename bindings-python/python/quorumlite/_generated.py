@@ -440,8 +440,9 @@ def expand_options(function: _F) -> _F:
 
 def document_options(cls: _F) -> _F:
     """Add the documentation of each method's ``**options`` to its docstring."""
-    for method in vars(cls).values():
-        if options := getattr(method, "__annotations__", {}).get("options"):
+    for name, method in vars(cls).items():
+        options = getattr(method, "__annotations__", {}).get("options")
+        if options and not name.startswith("_"):
             doc = method.__doc__ or ""
             indent = "\n        " if "\n\n        " in doc else "\n"
             method.__doc__ = doc.rstrip() + "\n" + _KEYWORDS[options].replace("\n    ", indent)

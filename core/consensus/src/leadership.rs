@@ -52,6 +52,9 @@ pub struct Leadership {
     pub(crate) unfit: Mutex<BTreeMap<NodeId, &'static str>>,
     /// The time of the last [`Leadership::resign`].
     pub(crate) resigned: watch::Sender<Option<Instant>>,
+    /// The last term in which this node was found to lead before any follower had answered, and
+    /// when that first was.
+    pub(crate) elected: Mutex<Option<(u64, Instant)>>,
     /// Only on a dial-out replica: the leader and term that its member has reported.
     pub(crate) reported: Option<Mutex<Option<(String, u64)>>>,
 }
@@ -130,22 +133,33 @@ impl Leadership {
 
     /// Whether a majority follows this node, which leads, or has just elected it.
     fn has_majority(&self) -> bool {
-        self.since_own_majority().is_none_or(|age| age < self.raft.timing.leader_timeout())
+        self.since_own_majority() < self.raft.timing.leader_timeout()
     }
 
-    /// How long ago a majority last followed a leader, as far as this node knows. `None` if it does
-    /// not know, as after an election.
+    /// How long ago a majority last followed a leader, as far as this node knows. `None` if it has
+    /// heard from no leader, or has forgotten the last one.
     pub fn since_majority(&self) -> Option<Duration> {
-        if self.is_leader() { self.since_own_majority() } else { self.since_leaders_majority() }
+        if self.is_leader() {
+            Some(self.since_own_majority())
+        } else {
+            self.since_leaders_majority()
+        }
     }
 
-    fn since_own_majority(&self) -> Option<Duration> {
+    fn since_own_majority(&self) -> Duration {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.membership_config.voter_ids().eq([self.raft.node_id.clone()]) {
-            return Some(Duration::ZERO);
+            return Duration::ZERO;
         }
-        metrics.last_quorum_acked.map(|at| at.elapsed())
+        if let Some(acknowledged) = metrics.last_quorum_acked {
+            return acknowledged.elapsed();
+        }
+        // The voters may have stopped right after the election, and then never answer.
+        let mut elected = self.elected.lock();
+        elected.take_if(|(term, _)| *term != metrics.current_term);
+        let (_, time) = elected.get_or_insert_with(|| (metrics.current_term, env::now()));
+        env::since(*time)
     }
 
     /// A leader that is cut off together with this node keeps sending heartbeats.

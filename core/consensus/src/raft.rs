@@ -228,6 +228,7 @@ impl Consensus {
                 read_leases: read_leases.clone(),
                 unfit: Mutex::default(),
                 resigned,
+                elected: Mutex::default(),
                 reported: options.is_dial_out.then(Mutex::default),
             },
             membership: RaftMembership {

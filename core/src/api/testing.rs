@@ -152,13 +152,14 @@ pub fn cluster_urls(folder: &Path, size: u32) -> Result<Vec<String>> {
         return Err(Error::invalid(format!("a test cluster has 1 to {MAX_NODES} nodes")));
     }
     let addresses = free_addresses(size as usize)?;
-    let peers = addresses.join(",");
+    // A node that listens and has no peers forms a cluster by itself.
+    let peers = if size > 1 { format!("&peers={}", addresses.join(",")) } else { String::new() };
     let secret = format!("{:016x}{:016x}", random_u64()?, random_u64()?);
     let url = |(index, address)| {
         let id = node_id(index);
         let dir = folder.join(&id).to_string_lossy().into_owned();
         let dir = utf8_percent_encode(&dir, NON_ALPHANUMERIC);
-        format!("quorumlite:{dir}?node_id={id}&listen={address}&peers={peers}&secret={secret}")
+        format!("quorumlite:{dir}?node_id={id}&listen={address}{peers}&secret={secret}")
     };
     Ok(addresses.iter().enumerate().map(url).collect())
 }

@@ -110,7 +110,9 @@ impl State {
     /// Ends the turn of a call that has returned. Unless it `failed` to, it has got the lock.
     pub(super) fn end_turn(&mut self, failed: Option<&Error>) {
         match failed.map(Error::kind) {
-            Some(ErrorKind::Busy | ErrorKind::Timeout | ErrorKind::Unavailable) => self.turn = None,
+            Some(
+                ErrorKind::Busy | ErrorKind::Timeout | ErrorKind::Unavailable | ErrorKind::Sql,
+            ) => self.turn = None,
             _ => self.finish_turn(),
         }
     }

@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use crate::tests::{TEST_TIMEOUT, close, cluster};
-use crate::{Config, ErrorKind, Node, Statement, TransactionOptions, WriteOptions, params};
+use crate::{
+    Config, ErrorKind, Node, Statement, TransactionMode, TransactionOptions, WriteOptions, params,
+};
 
 fn with_key(key: &str) -> WriteOptions {
     WriteOptions { key: Some(key.into()), ..Default::default() }
@@ -77,7 +79,8 @@ async fn a_key_prevents_repeating_a_committed_transaction() {
     let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let options = || TransactionOptions { key: Some("k".into()), ..Default::default() };
-    let late = node.begin(options()).unwrap();
+    let mode = Some(TransactionMode::Optimistic);
+    let late = node.begin(TransactionOptions { mode, ..options() }).unwrap();
     late.execute("INSERT INTO t VALUES (10)", ()).await.unwrap();
 
     let add = || {

@@ -55,7 +55,7 @@ async fn only_members_that_keep_reading_at_acknowledged_hold_a_lease() {
     let [leader, follower, third] = &nodes;
     until(async || {
         third.query_with(READ.into(), at(Consistency::Linearizable, 30_000)).await.unwrap();
-        third.query(READ, ()).await.unwrap();
+        third.query_with(READ.into(), at(Consistency::Session, 30_000)).await.unwrap();
         tokio::join!(acquire(leader), acquire(follower));
         holders(third).await == ["n1", "n2"]
     })

@@ -12,7 +12,7 @@ use checker::{Attempt, CommitOutcome, Step, check};
 use quorumlite_base::env::InjectedBug;
 use subprocess::ran_in_subprocess;
 
-use crate::{Config, ErrorKind, Node, TransactionOptions};
+use crate::{Config, ErrorKind, Node, TransactionMode, TransactionOptions};
 
 const SCHEMA: &[&str] = &[
     "CREATE TABLE history(id INTEGER PRIMARY KEY, name TEXT)",
@@ -38,7 +38,9 @@ async fn is_found_by_the_checker(bug: InjectedBug, read: &str) {
         let mut tried = Vec::new();
         let mut ended = Vec::new();
         for name in ["a", "b"] {
-            let transaction = node.begin(TransactionOptions::default()).unwrap();
+            let mode = Some(TransactionMode::Optimistic);
+            let transaction =
+                node.begin(TransactionOptions { mode, ..Default::default() }).unwrap();
             let rows = transaction.query(read, ()).await.unwrap();
             let seen = rows.values()[0][0].as_i64().unwrap();
             let mut steps = vec![Step { sql: read.to_owned(), seen: Some(seen.to_string()) }];

@@ -118,7 +118,8 @@ async fn a_replaced_leader_does_not_confirm_its_old_schema() {
     let cluster = start().await;
     let trigger = "CREATE TRIGGER IF NOT EXISTS h AFTER DELETE ON t BEGIN SELECT 1; END";
     cluster.nodes[0].execute(trigger, ()).await.unwrap();
-    let options = SessionOptions { timeout: Some(SHORT), ..Default::default() };
+    let consistency = Some(Consistency::Session);
+    let options = SessionOptions { consistency, timeout: Some(SHORT), ..Default::default() };
     let session = cluster.nodes[0].session(options).unwrap();
     cluster.replace_leader().await;
     cluster.nodes[1].execute("ALTER TABLE t RENAME TO u", ()).await.unwrap();
@@ -132,9 +133,12 @@ async fn a_replaced_leader_does_not_confirm_its_old_schema() {
         let error = session.execute(sql, ()).await.expect_err(sql);
         assert_eq!(error.effect(), Effect::None, "{error}");
 
-        let mode = TransactionMode::Optimistic;
-        let options =
-            TransactionOptions { mode: Some(mode), timeout: Some(SHORT), ..Default::default() };
+        let options = TransactionOptions {
+            mode: Some(TransactionMode::Optimistic),
+            consistency: Some(Consistency::Session),
+            timeout: Some(SHORT),
+            ..Default::default()
+        };
         let transaction = cluster.nodes[0].begin(options).unwrap();
         transaction.execute(sql, ()).await.unwrap();
         transaction.commit().await.expect_err(sql);

@@ -172,6 +172,8 @@ async fn waits_for_the_majority_can_be_interrupted() {
 
     let (committer, code) = interrupt(committer, "COMMIT").await;
     assert_eq!(code, SQLITE_IOERR_COMMIT_UNKNOWN);
+    // Until its leases expire, the node still reads and takes the write lock.
+    tokio::time::sleep(Duration::from_secs(2)).await;
     let (reader, code) = interrupt(open(Consistency::Acknowledged), COUNT).await;
     assert_eq!(code, ffi::SQLITE_INTERRUPT);
     let (writer, code) = interrupt(open(Consistency::Session), INSERT).await;
@@ -186,6 +188,26 @@ async fn waits_for_the_majority_can_be_interrupted() {
     for db in [committer, reader, writer] {
         eventually("a commit", || async { block_in_place(|| db.execute_batch(INSERT)).ok() }).await;
     }
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_commit_can_be_interrupted_while_it_sends_its_chunks() {
+    let cluster = Partitions::start(|_, config| config).await;
+    let node = &cluster.nodes[2];
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let db = block_in_place(|| driver::open_with(node, Consistency::Session, ENDLESS_TIMEOUT));
+    let insert = "BEGIN; INSERT INTO t VALUES (randomblob(3000000))";
+    block_in_place(|| db.execute_batch(insert)).unwrap();
+    cluster.hold_back(|packet| packet.from == 2 || packet.to == 2);
+
+    let (db, code) = interrupt(db, "COMMIT").await;
+    assert_eq!(code, ffi::SQLITE_INTERRUPT);
+
+    cluster.heal();
+    eventually("a commit", || async { block_in_place(|| db.execute_batch(INSERT)).ok() }).await;
+    let large = "SELECT count(*) FROM t WHERE length(a) = 3000000";
+    assert_eq!(block_in_place(|| db.query_row(large, [], |row| row.get(0))), Ok(0));
     cluster.close().await;
 }
 

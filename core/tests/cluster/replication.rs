@@ -195,7 +195,7 @@ async fn without_a_majority_writes_fail_and_local_reads_succeed() {
     let write = Statement::from("INSERT INTO t VALUES (2)");
     let e = left.execute_with(write, options).await.unwrap_err();
     assert!(matches!(e.kind(), ErrorKind::Unavailable | ErrorKind::Timeout), "{e:?}");
-    assert_eq!(integer(&left.query("SELECT a FROM t", ()).await.unwrap()), 1);
+    assert_eq!(integer(&query(&left, "SELECT a FROM t", Consistency::Session).await.unwrap()), 1);
     let options = ReadOptions {
         consistency: Some(Consistency::Linearizable),
         timeout: Some(Duration::from_secs(2)),
@@ -269,8 +269,9 @@ async fn acknowledged_writes_stay_visible_after_the_leader_closes() {
         cluster.nodes[missing].close().await.unwrap();
         cluster.nodes[last].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
         cluster.nodes[leader].close().await.unwrap();
-        let rows = cluster.nodes[last].query("SELECT count(*) FROM t", ()).await.unwrap();
-        assert_eq!(integer(&rows), written);
+        let rows =
+            query(&cluster.nodes[last], "SELECT count(*) FROM t", Consistency::Session).await;
+        assert_eq!(integer(&rows.unwrap()), written);
         for i in [leader, missing] {
             cluster.nodes[i] = cluster.open(i).await.unwrap();
         }

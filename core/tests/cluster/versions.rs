@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorumlite::{Config, Consistency, ErrorKind, Node};
 
 use crate::support::{
-    ENDLESS_TIMEOUT, equal_content, eventually, free_address, integer, member, query,
+    ENDLESS_TIMEOUT, TEST_TIMEOUT, equal_content, eventually, free_address, integer, member, query,
     without_waiting,
 };
 
@@ -176,7 +176,8 @@ async fn the_feature_version_rises_once_all_members_support_it() {
     all.nodes[2] =
         Node::open(all.config(2).pretended_feature_versions(old..=new)).await.expect("it opens");
     // A later build drops the old feature version, so it must not receive such log entries.
-    let n4 = n4.timeout(Duration::from_secs(30)).pretended_feature_versions(new..=new + 1);
+    let n4 = n4.timeout(TEST_TIMEOUT).start_timeout(TEST_TIMEOUT);
+    let n4 = n4.pretended_feature_versions(new..=new + 1);
     all.nodes.push(Node::open(n4).await.expect("it joins"));
     all.write(3).await;
     all.all_equal().await;

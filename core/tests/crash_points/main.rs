@@ -14,6 +14,7 @@
 mod backups;
 mod cluster_power_cut;
 mod devices;
+mod evicted_files;
 mod failing_disk;
 mod failing_member;
 mod killed_flush;

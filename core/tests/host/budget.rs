@@ -269,6 +269,30 @@ async fn open_transactions_at_the_limit_delay_only_further_ones() {
     node.close().await.unwrap();
 }
 
+#[test]
+#[ignore = "slow: waits for real timeouts"]
+fn one_thread_may_exceed_the_budget_with_a_driver_but_not_the_limit() {
+    run_in_subprocess(
+        "budget::one_thread_may_exceed_the_budget_with_a_driver_but_not_the_limit",
+        || {
+            set_limit(128);
+            let tenants = Tenants::open(Config::new(":memory:"), 20);
+            tenants.create();
+            let begin = |tenant| {
+                let connection =
+                    driver::open_with(tenant, Consistency::None, Duration::from_secs(2));
+                connection.execute_batch("BEGIN; SELECT * FROM t").ok().map(|()| connection)
+            };
+            let open: Vec<_> = tenants.all.iter().map_while(begin).collect();
+            assert!((7..20).contains(&open.len()), "{} transactions", open.len());
+            tenants.runtime.block_on(tenants.node.execute("CREATE TABLE t(v)", ())).unwrap();
+            drop(open);
+            tenants.write();
+            tenants.close();
+        },
+    );
+}
+
 /// Closing any descriptor of a file would release the POSIX locks of the whole process.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plain_sqlite_keeps_its_snapshot_while_the_files_are_closed() {

@@ -8,7 +8,7 @@ use quorumlite::{ErrorKind, Node, Result, Session, Statement, TransactionOptions
 use tempfile::TempDir;
 
 use crate::common::sessions::{connect, fails, number, run, spawn_waiter, text};
-use crate::common::without_waiting;
+use crate::common::{self, without_waiting};
 use crate::support::{Child, client_of, config, until_owner};
 
 const SCHEMA: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)";
@@ -94,7 +94,7 @@ async fn a_killed_owner_fails_no_transaction_that_lacks_the_write_lock() {
         run(&begun, "BEGIN").await;
         run(&reader, "BEGIN; SELECT * FROM t").await;
         run(&optimistic, "BEGIN CONCURRENT; INSERT INTO t(v) VALUES (3)").await;
-        let transaction = node.begin(TransactionOptions::default()).unwrap();
+        let transaction = node.begin(common::optimistic()).unwrap();
         transaction.query("SELECT 1", ()).await.unwrap();
         let _successor = (!takes_over).then(|| Child::open(dir.path()));
         owner.kill();
@@ -137,7 +137,9 @@ async fn a_transaction_with_a_closure_is_retried_after_a_kill() {
             transaction.query(VALUES, ()).await?;
             if let Some(owner) = owner {
                 owner.kill();
-                node.execute("INSERT INTO t(v) VALUES (0)", ()).await?;
+                // The lock has ended with the owner, which this task does not know yet.
+                let write = async move { node.execute("INSERT INTO t(v) VALUES (0)", ()).await };
+                tokio::spawn(write).await.unwrap()?;
             }
             transaction.execute("INSERT INTO t(v) VALUES (2)", ()).await
         }

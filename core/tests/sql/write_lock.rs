@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use crate::support::sessions::{
     assert_waits, connect, connect_with, fails, number, run, spawn_waiter, text,
 };
-use crate::support::{TEST_TIMEOUT, integer};
+use crate::support::{TEST_TIMEOUT, integer, optimistic};
 
 const SCHEMA: &str = "CREATE TABLE t(v); CREATE TABLE counter(n); INSERT INTO counter VALUES (0);
     CREATE TABLE parent(id INTEGER PRIMARY KEY);
@@ -285,9 +285,9 @@ async fn sixteen_sessions_commit_without_retries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_native_transaction_takes_the_lock_after_two_conflicts() {
+async fn an_optimistic_transaction_takes_the_lock_after_two_conflicts() {
     let (_dir, node, session) = standalone().await;
-    let work = node.transaction(|tx| {
+    let work = node.transaction_with(optimistic(), |tx| {
         let node = &node;
         async move {
             let n = integer(&tx.query("SELECT n FROM counter", ()).await?);

@@ -182,7 +182,9 @@ async fn stops(cluster: &Cluster, node: usize) {
         Err(e) => e.clone(),
         Ok(node) => {
             let write = || node.execute("DELETE FROM t WHERE 0", ());
-            eventually("the node stops", || async { write().await.err() }).await
+            // A write that is under way when it stops has an unknown outcome.
+            let is_later = |error: &quorumlite::Error| !error.maybe_applied();
+            eventually("the node stops", || async { write().await.err().filter(is_later) }).await
         }
     };
     assert_eq!(

@@ -11,19 +11,49 @@ import java.util.function.Function
 import kotlinx.coroutines.*
 
 /**
- * The Java API of [Node], with a [CompletableFuture] for each suspending call.
+ * The Java API of [Database], with a [CompletableFuture] for each suspending call.
  *
  * Futures fail with [io.quorumlite.QuorumliteException] or [IllegalArgumentException]. `cancel` and
  * `orTimeout` stop a read, but a cancelled write **may still be applied**. Cancelling a derived future
  * (`thenApply`) does not affect the call. Concurrent calls are unordered. A chained stage may block
- * on another future. A null or omitted duration has the same default as in [Node].
+ * on another future. A null or omitted duration has the same default as in [Database].
  *
  * Each method links to its Kotlin counterpart, which lists the errors. `join` wraps them in a
  * `CompletionException`.
- *
- * @property node the underlying Kotlin node.
  */
-public class AsyncNode(public val node: Node) : AutoCloseable {
+public open class AsyncDatabase(private val database: Database) {
+    /**
+     * Returns the first column of the first row as [type], or null if that is NULL or there is no row. See
+     * [Database.queryValue].
+     *
+     * ```java
+     * long count = node.queryValue(Long.class, "SELECT count(*) FROM person").join();
+     * ```
+     */
+    public fun <T : Any> queryValue(type: Class<T>, sql: String, vararg params: Any?): CompletableFuture<T?> =
+        queryValue(type, Statement(sql, params.asList()))
+
+    /** Takes a [Statement], which may have named parameters. */
+    @JvmOverloads
+    public fun <T : Any> queryValue(type: Class<T>, statement: Statement, options: ReadOptions = ReadOptions()): CompletableFuture<T?> =
+        calls.firstValue(queryOne(statement, options), type)
+
+    /** The underlying Kotlin database, which the drivers take. */
+    public open fun unwrap(): Database = database
+}
+
+/** The Java API of [Node]. It is also its own [AsyncDatabase], whose notes apply to all its calls. */
+public class AsyncNode(private val node: Node) : AsyncDatabase(node), AutoCloseable {
+    /** The underlying Kotlin node. */
+    override fun unwrap(): Node = node
+
+    /**
+     * Calls [hook] after each statement, or stops with null: see [Node.onStatement]. It runs before the statement's
+     * future completes, and possibly on another thread than the caller's.
+     */
+    public fun onStatement(hook: Consumer<StatementEvent>?): Unit =
+        if (hook == null) node.onStatement(null) else node.onStatement { hook.accept(it) }
+
     /**
      * Calls [listener] with each event from now on, until the node closes or the future is cancelled. It may block.
      *
@@ -40,8 +70,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
 
     /** Factory methods. */
     public companion object {
-        private val calls = newScope()
-
         /**
          * Opens a node: see [ConfigBuilder]. Cancellation closes the partly opened node. See [Quorumlite.open].
          *
@@ -57,7 +85,7 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
             // The first call loads the native library, which must not block the caller.
             calls.promise(CoroutineStart.DEFAULT, { it.shutdown() }) { AsyncNode(Quorumlite.open(config)) }
 
-        /** Opens a standalone node. */
+        /** Opens a standalone node in a directory, or the node that a `quorumlite:` URL describes. */
         @JvmStatic public fun open(dir: String): CompletableFuture<AsyncNode> = open(Config(dir))
 
         /** Checks a data directory that no node has open, and changes nothing. See [Quorumlite.check]. */
@@ -75,7 +103,7 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         public fun startLogging(level: LogLevel, callback: Consumer<LogRecord>): Unit =
             Quorumlite.startLogging(level, callback::accept)
 
-        /** A migration that runs [work] as [transaction] does, so possibly more than once. */
+        /** A migration that runs [work] as [AsyncDatabase.transaction] does, so possibly more than once. */
         @JvmStatic
         @JvmOverloads
         public fun <T> migration(
@@ -88,17 +116,27 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
 }
 
 /**
- * The Java API of [Session]: see [AsyncNode.session]. Await each statement (`join`, `thenCompose`)
+ * The Java API of [Session]: see [AsyncDatabase.session]. Await each statement (`join`, `thenCompose`)
  * before the next. Cancelling a statement rolls back the open transaction.
  */
 public class AsyncSession internal constructor(private val session: Session, private val calls: CoroutineScope) : AutoCloseable {
 }
 
 /**
- * The Java API of [Transaction]: see [AsyncNode.transaction]. Await each statement (`join`,
+ * The Java API of [Transaction]: see [AsyncDatabase.transaction]. Await each statement (`join`,
  * `thenCompose`) before the next. Cancelling a statement aborts the transaction.
  */
 public class AsyncTransaction internal constructor(private val transaction: Transaction, private val calls: CoroutineScope) {
+    /**
+     * Returns the first column of the first row as [type], or null if that is NULL or there is no row. See
+     * [Transaction.queryValue].
+     */
+    public fun <T : Any> queryValue(type: Class<T>, sql: String, vararg params: Any?): CompletableFuture<T?> =
+        queryValue(type, Statement(sql, params.asList()))
+
+    /** Takes a [Statement], which may have named parameters. */
+    public fun <T : Any> queryValue(type: Class<T>, statement: Statement): CompletableFuture<T?> =
+        calls.firstValue(queryOne(statement), type)
 }
 
 /** The Java API of [Lock]: see [AsyncNode.lock]. */
@@ -118,7 +156,7 @@ public class AsyncLock internal constructor(private val lock: Lock, private val 
     override fun toString(): String = lock.toString()
 }
 
-/** The Java API of [Feed]: see [AsyncNode.feed]. */
+/** The Java API of [Feed]: see [AsyncDatabase.feed]. */
 public class AsyncFeed internal constructor(private val feed: Feed, private val calls: CoroutineScope) : AutoCloseable {
     private val listening = AtomicBoolean()
 
@@ -141,10 +179,10 @@ public class AsyncFeed internal constructor(private val feed: Feed, private val 
         calls.promise<Commit?>(abandoned = { feed.close() }) { feed.next(timeout.toKotlin()) }
 }
 
-/** The Java API of [QueuedWrite]: see [AsyncNode.enqueue]. */
+/** The Java API of [QueuedWrite]: see [AsyncDatabase.enqueue]. */
 public class AsyncQueuedWrite internal constructor(private val queuedWrite: QueuedWrite, private val calls: CoroutineScope) {
 }
 
-/** The Java API of [Outbox]: see [AsyncNode.outbox]. Await each addition before the next to keep their order. */
+/** The Java API of [Outbox]: see [AsyncDatabase.outbox]. Await each addition before the next to keep their order. */
 public class AsyncOutbox internal constructor(private val outbox: Outbox, private val calls: CoroutineScope) {
 }

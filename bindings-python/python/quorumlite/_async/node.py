@@ -53,6 +53,7 @@ class AsyncNode(AsyncDatabase, AsyncClusterMethods, AsyncNodeVerbs):
 
         Raises:
             ConfigError: There is no such database (``CONFIG_DATABASE_UNKNOWN``).
+            UnavailableError: This node does not know the name, and cannot ask a majority.
 
         Examples:
             >>> _ = await node.create_database("users/ann")

@@ -50,6 +50,7 @@ class Node(Database, ClusterMethods, NodeVerbs):
 
         Raises:
             ConfigError: There is no such database (``CONFIG_DATABASE_UNKNOWN``).
+            UnavailableError: This node does not know the name, and cannot ask a majority.
 
         Examples:
             >>> _ = node.create_database("users/ann")

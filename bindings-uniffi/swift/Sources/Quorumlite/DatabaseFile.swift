@@ -1,6 +1,6 @@
 internal import QuorumliteFFI
 
-/// The database of a node, for libraries that use the system's SQLite, such as GRDB. Their commits
+/// A database of a node, for libraries that use the system's SQLite, such as GRDB. Their commits
 /// are replicated, and their reads see the commits of other nodes.
 ///
 /// ```swift
@@ -12,7 +12,7 @@ internal import QuorumliteFFI
 public struct DatabaseFile: Sendable {
     private let native: QuorumliteFFI.DatabaseFile
     // A node closes when its last reference is released.
-    private let node: Node
+    private let database: Database
 
     /// Adds Quorumlite's VFS to the system's SQLite, for the rest of the process. Files that belong
     /// to no node work as before.
@@ -20,9 +20,9 @@ public struct DatabaseFile: Sendable {
     /// - Parameter consistency: How fresh reads are. The default is `acknowledged`, or `session` on
     ///   a dial-out replica.
     /// - Throws: `config` if the system has no SQLite 3.32 or later (iOS 14, macOS 11).
-    public init(_ node: Node, consistency: Consistency? = nil) throws {
-        native = try mapErrors { try node.native.systemFile(consistency: consistency?.native) }
-        self.node = node
+    public init(_ database: Database, consistency: Consistency = .automatic) throws {
+        native = try mapErrors { try database.native.systemFile(consistency: consistency.native) }
+        self.database = database
     }
 
     /// The path to open.

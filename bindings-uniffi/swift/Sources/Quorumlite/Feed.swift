@@ -1,8 +1,8 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// A consumer from `Node.feed`: `for try await commit in feed { ... }`. One consumer of a feed is
-/// active in the cluster, and the others are standbys.
+/// A consumer from `Database.feed`: `for try await commit in feed { ... }`. One consumer of a feed
+/// is active in the cluster, and the others are standbys.
 ///
 /// All iterations share one position. To receive unacknowledged commits again, close this consumer
 /// and open another. A consumer that is deallocated closes in the background.
@@ -108,7 +108,7 @@ public enum WebhookFormat: String, Sendable, Hashable, CaseIterable {
     case debezium
 }
 
-extension Node {
+extension Database {
     /// Creates the feed `name`, which records each later change until it is acknowledged. Does
     /// nothing if the feed exists with the same definition, so every instance may call it at start.
     ///

@@ -40,13 +40,17 @@ public enum Consistency: String, Sendable, Hashable, CaseIterable {
     /// Sees every write acknowledged before the read began, and everything that an earlier read
     /// saw on any node. Concurrent reads share one round trip to a quorum.
     case linearizable
+    /// Chooses no level, so that the default applies. It takes the place of `nil`, because
+    /// `.none` of an optional `Consistency` would mean `nil` and not that level.
+    case automatic
 
-    var native: QuorumliteFFI.Consistency {
+    var native: QuorumliteFFI.Consistency? {
         switch self {
-        case .none: .none
-        case .session: .session
-        case .acknowledged: .acknowledged
-        case .linearizable: .linearizable
+        case .none: QuorumliteFFI.Consistency.none
+        case .session: QuorumliteFFI.Consistency.session
+        case .acknowledged: QuorumliteFFI.Consistency.acknowledged
+        case .linearizable: QuorumliteFFI.Consistency.linearizable
+        case .automatic: nil
         }
     }
 
@@ -170,12 +174,12 @@ public struct Config: Sendable, Hashable {
     /// Whether the node is a voter, or a learner that keeps a replica without voting. A learner
     /// with `join` and without `listen` is a dial-out replica, which accepts no connections.
     public var role: Role
-    /// How long opening waits for the node to join and be ready, and the default timeout of
-    /// every call. The default is 10 seconds and the maximum is one day. Given in seconds.
+    /// The default timeout of every call. It also limits opening, unless `startTimeout`
+    /// applies. The default is 10 seconds and the maximum is one day. Given in seconds.
     public var timeout: TimeInterval?
     /// The consistency level of reads that do not specify one. The default is `acknowledged`,
     /// which needs a majority of the cluster, or `session` on a dial-out replica.
-    public var consistency: Consistency?
+    public var consistency: Consistency
     /// The size in bytes that the Raft log may reach before its applied and durable entries are
     /// purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
     /// used.
@@ -291,6 +295,10 @@ public struct Config: Sendable, Hashable {
     /// databases. A database whose connection was dropped must parse its schema again at its
     /// next use.
     public var maxCacheBytes: UInt64?
+    /// How long the first start of a member waits for its `peers`, or until it has joined the
+    /// cluster at `join`. The default is 60 seconds and the maximum is one day. Given in
+    /// seconds.
+    public var startTimeout: TimeInterval?
 
     public init(
         directory: String,
@@ -306,7 +314,7 @@ public struct Config: Sendable, Hashable {
         insecure: Bool = false,
         role: Role = .voter,
         timeout: TimeInterval? = nil,
-        consistency: Consistency? = nil,
+        consistency: Consistency = .automatic,
         maxLogBytes: UInt64? = nil,
         checkInterval: TimeInterval? = nil,
         failureDomain: String? = nil,
@@ -339,7 +347,8 @@ public struct Config: Sendable, Hashable {
         readLeases: Bool = true,
         database: String? = nil,
         failureTimeout: TimeInterval? = nil,
-        maxCacheBytes: UInt64? = nil
+        maxCacheBytes: UInt64? = nil,
+        startTimeout: TimeInterval? = nil
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -388,6 +397,7 @@ public struct Config: Sendable, Hashable {
         self.database = database
         self.failureTimeout = failureTimeout
         self.maxCacheBytes = maxCacheBytes
+        self.startTimeout = startTimeout
     }
 
     var native: QuorumliteFFI.Config {
@@ -438,7 +448,8 @@ public struct Config: Sendable, Hashable {
             readLeases: readLeases,
             database: database,
             failureTimeout: failureTimeout,
-            maxCacheBytes: maxCacheBytes
+            maxCacheBytes: maxCacheBytes,
+            startTimeout: startTimeout
         )
     }
 }
@@ -843,7 +854,8 @@ extension SnapshotProgress {
 public struct FeedInfo: Sendable, Hashable {
     /// The feed's name.
     public let name: String
-    /// The database whose changes the feed records.
+    /// The database to which the feed belongs. The feed records its changes, unless it has
+    /// `databases`.
     public let database: String
     /// The tables that the feed records. It is empty if the feed records all tables.
     public let tables: [String]
@@ -866,6 +878,9 @@ public struct FeedInfo: Sendable, Hashable {
     public let paused: Bool
     /// Why this node's last attempt to send the webhook failed, if it did.
     public let error: String?
+    /// The names and patterns of the databases that the feed follows instead of its own, if
+    /// any.
+    public let databases: [String]
 }
 
 extension FeedInfo {
@@ -882,6 +897,7 @@ extension FeedInfo {
         webhookUrl = native.webhookUrl
         paused = native.paused
         error = native.error
+        databases = native.databases
     }
 }
 

@@ -13,7 +13,8 @@
     /// }
     /// ```
     ///
-    /// Rows are decoded as in `Row.decode`, off the main actor. On earlier systems, use `Node.watch`.
+    /// Rows are decoded as in `Row.decode`, off the main actor. On earlier systems, use
+    /// `Database.watch`.
     @available(iOS 17, macOS 14, tvOS 17, watchOS 10, *)
     @MainActor
     @Observable
@@ -32,11 +33,11 @@
         /// Updates the properties after each write, on any node, that changes the result. Returns when
         /// the task is cancelled, after an error, or when a later call replaces the query. With
         /// parameters that change, call it in `.task(id:)`.
-        public func observe(_ node: Node, _ sql: String, _ params: Params = []) async {
+        public func observe(_ database: Database, _ sql: String, _ params: Params = []) async {
             guard !Task.isCancelled else { return }
             current?.cancel()
             (error, isLoading) = (nil, true)
-            let task = Task { await follow(node.watch(sql, params)) }
+            let task = Task { await follow(database.watch(sql, params)) }
             current = task
             await withTaskCancellationHandler {
                 await task.value

@@ -27,9 +27,13 @@ public struct Migration: Sendable {
         self.sql = nil
         self.body = body
     }
+
+    var native: QuorumliteFFI.Migration {
+        .init(version: version, name: name, sql: sql, foreignKeysOff: foreignKeysOff)
+    }
 }
 
-/// The result of `Node.migrate`: lists of versions in ascending order.
+/// The result of `Database.migrate`: lists of versions in ascending order.
 public struct MigrationReport: Sendable, Hashable {
     /// Applied by this call.
     public let applied: [UInt64]
@@ -41,7 +45,7 @@ public struct MigrationReport: Sendable, Hashable {
     public let newer: [UInt64]
 }
 
-extension Node {
+extension Database {
     /// Applies the pending `migrations` in version order, each atomically and once per cluster,
     /// even with concurrent callers. On return, this node sees the new schema.
     ///
@@ -79,15 +83,33 @@ extension Node {
     private func migrate(
         _ folder: String?, _ all: [Migration], _ dryRun: Bool, _ timeout: TimeInterval?
     ) async throws -> MigrationReport {
-        let list = all.map {
-            QuorumliteFFI.Migration(
-                version: $0.version, name: $0.name, sql: $0.sql, foreignKeysOff: $0.foreignKeysOff)
+        try checkWrite(native)
+        let migrator = try mapErrors {
+            try native.migrator(
+                folder: folder, list: all.map(\.native), dryRun: dryRun, timeout: timeout)
         }
-        let migrator = try await detachable { [native] in
-            try native.migrator(folder: folder, list: list, dryRun: dryRun, timeout: timeout)
-        }
+        return try await runMigrator(migrator, all)
+    }
+
+    /// Runs `migrator` to its end. The callbacks are those of `all`.
+    @discardableResult
+    func runMigrator(
+        _ migrator: NativeMigrator, _ all: [Migration],
+        progress: (MigrationProgress) throws -> Void = { _ in }
+    ) async throws -> MigrationReport {
         do {
-            return try await run(migrator, all)
+            while true {
+                switch try await cancellable({ try await migrator.next(cancellation: $0) }) {
+                case .done(let applied, let pending, let present, let newer):
+                    return MigrationReport(
+                        applied: applied, pending: pending, present: present, newer: newer)
+                case .progress(let now):
+                    try progress(MigrationProgress(now))
+                case .call(let version, let transaction):
+                    let migration = all.first { $0.version == version }
+                    try await call(migration, in: Transaction(transaction, tracer.hook), migrator)
+                }
+            }
         } catch {
             // A new task, so that this runs even after cancellation.
             await Task { try? await migrator.end() }.value
@@ -96,20 +118,19 @@ extension Node {
     }
 }
 
-private func run(_ migrator: NativeMigrator, _ all: [Migration]) async throws -> MigrationReport {
-    while true {
-        switch try await cancellable({ try await migrator.next(cancellation: $0) }) {
-        case .done(let applied, let pending, let present, let newer):
-            return MigrationReport(
-                applied: applied, pending: pending, present: present, newer: newer)
-        case .call(let version, let transaction):
-            do {
-                try await all.first { $0.version == version }?.body?(Transaction(transaction))
-            } catch {
-                guard case QuorumliteError.conflict(_) = error,
-                    try await detachable({ try await migrator.prepareRetry() })
-                else { throw error }
-            }
+/// Runs a migration's callback. Its error is rethrown unless `migrator` continues, with a retry or
+/// with another database.
+private func call(
+    _ migration: Migration?, in transaction: Transaction, _ migrator: NativeMigrator
+) async throws {
+    do {
+        try await within(transaction) { try await migration?.body?($0) }
+    } catch {
+        let message = String(describing: error)
+        let isConflict = if case QuorumliteError.conflict = error { true } else { false }
+        let continues = try await detachable {
+            try await migrator.reportFailure(message: message, isConflict: isConflict)
         }
+        if !continues { throw error }
     }
 }

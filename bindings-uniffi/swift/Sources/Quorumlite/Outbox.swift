@@ -1,9 +1,9 @@
 import Foundation
 internal import QuorumliteFFI
 
-extension Node {
-    /// The durable outbox of this node's directory.
-    public var outbox: Outbox { Outbox(node: self) }
+extension Database {
+    /// The durable outbox of the node's directory, for writes to this database.
+    public var outbox: Outbox { Outbox(database: self) }
 }
 
 /// Writes that survive restarts and any time offline.
@@ -11,7 +11,7 @@ extension Node {
 /// While the node is open, it sends them in order. Each is applied exactly once, or is listed by
 /// `rejected`. Reads do not show pending writes. Each change causes an `outbox_changed` event.
 public struct Outbox: Sendable {
-    let node: Node
+    let database: Database
 
     /// Adds a write, and returns its ID once it is on this node's disk. Needs no network.
     ///
@@ -35,8 +35,8 @@ public struct Outbox: Sendable {
     ///   - Other errors as for `add`.
     @discardableResult
     public func addBatch(_ statements: [Statement]) async throws -> UInt64 {
-        try await detachable { [node] in
-            try await node.native.outboxAdd(statements: statements.map(\.native))
+        try await detachable { [database] in
+            try await database.native.outboxAdd(statements: statements.map(\.native))
         }
     }
 
@@ -59,19 +59,21 @@ public struct Outbox: Sendable {
     ///
     /// - Throws: `config` if the write is pending.
     public func dismiss(_ id: UInt64) async throws {
-        try await detachable { [node] in try await node.native.outboxDismiss(id: id) }
+        try await detachable { [database] in try await database.native.outboxDismiss(id: id) }
     }
 
     /// Waits until every write that is pending now has been applied or rejected.
     ///
     /// - Throws: `timeout` if some are still pending after `timeout` seconds. They stay pending.
     public func flush(timeout: TimeInterval? = nil) async throws {
-        try await detachable { [node] in try await node.native.outboxFlush(timeout: timeout) }
+        try await detachable { [database] in
+            try await database.native.outboxFlush(timeout: timeout)
+        }
     }
 
     private func list(rejected: Bool) async throws -> [OutboxWrite] {
-        try await detachable { [node] in
-            try await node.native.outboxList(rejected: rejected).map { OutboxWrite($0) }
+        try await detachable { [database] in
+            try await database.native.outboxList(rejected: rejected).map { OutboxWrite($0) }
         }
     }
 }

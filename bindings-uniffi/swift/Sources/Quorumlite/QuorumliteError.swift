@@ -13,7 +13,7 @@ public enum QuorumliteError: Error, Sendable, Hashable {
     case alreadyCommitted(Details)
     /// There is no leader or no quorum now, or this node has stopped: retry later.
     case unavailable(Details)
-    /// The deadline passed. The code says whether the write may still be applied.
+    /// The deadline passed. `maybeApplied` says whether the write may still be applied.
     case timeout(Details)
     /// A limit was reached: back off, or send less at once.
     case busy(Details)
@@ -34,8 +34,10 @@ public enum QuorumliteError: Error, Sendable, Hashable {
         public let code: String
         /// What happened and how to fix it. The wording may change.
         public let message: String
-        /// Whether the same call may succeed later without any change.
+        /// Whether the same call can safely be repeated, and may then succeed.
         public let retryable: Bool
+        /// Whether the failed write, or a part of it, was or may still be applied.
+        public let maybeApplied: Bool
         /// The leader's node ID, if known.
         public let leader: String?
         /// SQLite's extended result code, for SQLite errors.
@@ -52,8 +54,10 @@ extension QuorumliteError {
     public var code: String { details.code }
     /// What happened and how to fix it. The wording may change.
     public var message: String { details.message }
-    /// Whether the same call may succeed later without any change.
+    /// Whether the same call can safely be repeated, and may then succeed.
     public var retryable: Bool { details.retryable }
+    /// Whether the failed write, or a part of it, was or may still be applied.
+    public var maybeApplied: Bool { details.maybeApplied }
     /// The leader's node ID, if known.
     public var leader: String? { details.leader }
     /// SQLite's extended result code, for SQLite errors.
@@ -110,7 +114,7 @@ extension QuorumliteError {
                 Details(
                     code: "INTERNAL_BINDING",
                     message: "a bug in the Swift package: \(error)",
-                    retryable: false, leader: nil, sqliteCode: nil))
+                    retryable: false, maybeApplied: true, leader: nil, sqliteCode: nil))
         }
     }
 }
@@ -119,6 +123,6 @@ extension QuorumliteError.Details {
     init(_ info: ErrorInfo) {
         self.init(
             code: info.code, message: info.message, retryable: info.retryable,
-            leader: info.leader, sqliteCode: info.sqliteCode)
+            maybeApplied: info.maybeApplied, leader: info.leader, sqliteCode: info.sqliteCode)
     }
 }

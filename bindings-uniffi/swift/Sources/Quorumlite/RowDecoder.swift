@@ -2,8 +2,8 @@ import Foundation
 
 extension Row {
     /// Decodes this row into a type whose properties are its columns. The property `createdAt`
-    /// also matches the column `created_at`. A row with one column also decodes into a single
-    /// value, such as an `Int`.
+    /// also matches the column `created_at`, and other columns are ignored. A row with one column
+    /// also decodes into a single value, such as an `Int`.
     ///
     /// | property | column |
     /// |---|---|
@@ -11,10 +11,11 @@ extension Row {
     /// | `Double`, `Float` | REAL or INTEGER |
     /// | `Date` | seconds since 1970, or ISO 8601 text, in UTC unless it has an offset |
     /// | `UUID` | text, or a BLOB of 16 bytes |
+    /// | `[Float]` | a BLOB of little-endian 32-bit floats, or JSON text |
     /// | `URL`, `Decimal` | text; a `Decimal` may also be a number |
-    /// | an array, a dictionary or a nested type | JSON text |
+    /// | another array, a dictionary or a nested type | JSON text |
     ///
-    /// - Throws: `DecodingError`, with the property in its coding path.
+    /// - Throws: `DecodingError`, which names the column and has the property in its coding path.
     public func decode<T: Decodable>(_ type: T.Type = T.self) throws -> T {
         try RowDecoder(row: self, positions: ColumnPositions()).decode(type)
     }
@@ -26,27 +27,10 @@ extension Rows {
         let positions = ColumnPositions()
         return try map { try RowDecoder(row: $0, positions: positions).decode(type) }
     }
-}
 
-extension Node {
-    /// Runs a query with the node's default consistency, and decodes its rows: see `Row.decode`.
-    ///
-    /// ```swift
-    /// for row in try await node.query("SELECT id FROM person WHERE name = ?", ["ann"]) {
-    ///     print(try row.get("id", as: Int.self))
-    /// }
-    /// ```
-    ///
-    /// - Throws: `QuorumliteError`:
-    ///   - `sql` if the SQL or its parameters are invalid.
-    ///   - `forbidden` if the statement writes.
-    ///   - `busy` if the result exceeds 64 MiB. Use `queryStream` instead.
-    ///   - `unavailable` if the consistency level or the staleness limit cannot be met.
-    ///   - `timeout` if the deadline passed.
-    public func query<T: Decodable>(_ sql: String, _ params: Params = [], as type: T.Type)
-        async throws -> [T]
-    {
-        try await query(sql, params).decode(type)
+    func firstRow<T: Decodable>(as type: T.Type) throws -> T? {
+        guard let row = first else { return nil }
+        return try row.decode(type) as T
     }
 }
 
@@ -90,7 +74,7 @@ private struct RowDecoder: Decoder {
             let message = "a single value needs a row with one column, not \(row.values.count)"
             throw DecodingError.dataCorrupted(.init(codingPath: [], debugDescription: message))
         }
-        return ValueDecoder(value: row[0], key: nil)
+        return ValueDecoder(value: row[0], column: row.columns[0], key: nil)
     }
 }
 
@@ -131,6 +115,7 @@ private struct Columns<Key: CodingKey>: KeyedDecodingContainerProtocol {
             throw DecodingError.keyNotFound(
                 key, .init(codingPath: [], debugDescription: error.description))
         }
-        return ValueDecoder(value: decoder.row[position], key: key)
+        return ValueDecoder(
+            value: decoder.row[position], column: decoder.row.columns[position], key: key)
     }
 }

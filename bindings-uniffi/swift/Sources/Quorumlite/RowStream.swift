@@ -1,12 +1,14 @@
 internal import QuorumliteFFI
 
-/// The rows of `Node.queryStream`: `for try await row in node.queryStream(sql) { ... }`.
+/// The rows of `Database.queryStream`: `for try await row in node.queryStream(sql) { ... }`.
 ///
 /// Each iteration runs the query again. The read stops after the last row, on an error or
 /// cancellation, or when the iterator is released, as by `break` or `return`.
 public struct RowStream: AsyncSequence, Sendable {
     public typealias Element = Row
 
+    // Nil for a live query, which is not reported.
+    var trace: (tracer: Tracer, sql: String)?
     let start: @Sendable (Cancellation) async throws -> NativeStream?
 
     public func makeAsyncIterator() -> Iterator { Iterator(state: .notStarted(self)) }
@@ -66,6 +68,11 @@ public struct RowStream: AsyncSequence, Sendable {
     }
 
     private func begin() async throws -> NativeStream {
+        guard let trace else { return try await startNative() }
+        return try await trace.tracer.run(trace.sql, startNative)
+    }
+
+    private func startNative() async throws -> NativeStream {
         try await cancellable(abandoned: { $0.end() }, start)
     }
 }

@@ -29,6 +29,14 @@ extension Rows: RandomAccessCollection {
     public subscript(position: Int) -> Row { Row(columns: columns, values: values[position]) }
 }
 
+extension Rows {
+    /// The first column of the first row; nil if there is no row, or the value is NULL.
+    func firstValue<T: ValueReadable>(as type: T.Type) throws -> T? {
+        guard let row = first, row.values.first?.isNull == false else { return nil }
+        return try row.get(0, as: type) as T
+    }
+}
+
 /// One row: `row[0]` by position, `row["name"]` by name, or `try row.get("name")` as a Swift type.
 /// A name without an exact match selects the first match that ignores ASCII case, as in SQLite.
 public struct Row: Sendable, Hashable {

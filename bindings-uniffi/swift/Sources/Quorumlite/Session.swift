@@ -1,8 +1,8 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// A SQLite connection of its own, from `Node.session`: BEGIN, PRAGMAs, temporary tables and ATTACH
-/// work.
+/// A SQLite connection of its own, from `Database.session`: BEGIN, PRAGMAs, temporary tables and
+/// ATTACH work.
 ///
 /// A transaction takes the database's write lock at its first write or at BEGIN IMMEDIATE. Other
 /// writers wait in order, and fail with `SQLITE_BUSY` after `PRAGMA busy_timeout`. BEGIN CONCURRENT
@@ -12,9 +12,11 @@ internal import QuorumliteFFI
 /// Statements run one at a time. Cancelling one, or releasing the session, rolls back.
 public final class Session: Sendable {
     private let native: NativeSession
+    private let tracer: Tracer
 
-    init(_ native: NativeSession) {
+    init(_ native: NativeSession, _ tracer: Tracer) {
         self.native = native
+        self.tracer = tracer
     }
 
     /// Runs any statement; query results are in `rows`. A failed statement usually leaves the
@@ -29,14 +31,16 @@ public final class Session: Sendable {
     @discardableResult
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {
         let statement = Statement(sql, params)
-        try Task.checkCancellation()
-        if let result = native.tryQuery(statement: statement.native) {
-            return TransactionResult(native: result)
+        return try await tracer.run(sql) {
+            try Task.checkCancellation()
+            if let result = native.tryQuery(statement: statement.native) {
+                return TransactionResult(native: result)
+            }
+            return TransactionResult(
+                native: try await cancellable { [native] in
+                    try await native.execute(statement: statement.native, cancellation: $0)
+                })
         }
-        return TransactionResult(
-            native: try await cancellable { [native] in
-                try await native.execute(statement: statement.native, cancellation: $0)
-            })
     }
 
     /// Runs several statements atomically and returns a result for each.
@@ -44,9 +48,11 @@ public final class Session: Sendable {
     /// - Throws: `QuorumliteError` as for `execute`.
     @discardableResult
     public func executeBatch(_ statements: [Statement]) async throws -> [TransactionResult] {
-        let results = try await cancellable { [native] in
-            try await native.executeBatch(
-                statements: statements.map(\.native), cancellation: $0)
+        let results = try await tracer.run(statements.joinedSQL) {
+            try await cancellable { [native] in
+                try await native.executeBatch(
+                    statements: statements.map(\.native), cancellation: $0)
+            }
         }
         return results.map { TransactionResult(native: $0) }
     }

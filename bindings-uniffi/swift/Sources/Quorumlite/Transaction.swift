@@ -1,16 +1,21 @@
 internal import QuorumliteFFI
 
-/// An interactive transaction, passed to the callback of `Node.transaction`.
+/// An interactive transaction, passed to the callback of `Database.transaction`.
 ///
-/// It runs locally on a snapshot taken at its first statement. Its writes are
-/// visible only to itself until it commits. After a failed statement it continues as in SQLite.
+/// By default it holds the write lock from its first statement on (`TransactionMode`). Its writes
+/// are visible only to itself until it commits. After a failed statement it continues as in SQLite.
 /// Cancelling a statement aborts the transaction.
 public final class Transaction: Sendable {
-    private let native: NativeTransaction
+    let native: NativeTransaction
+    private let tracer: Tracer
 
-    init(_ native: NativeTransaction) {
+    init(_ native: NativeTransaction, _ hook: StatementHook) {
         self.native = native
+        tracer = Tracer(hook: hook, database: native.database())
     }
+
+    /// The name of its database.
+    public var database: String { tracer.database }
 
     /// The log index of the commit; nil before it. Keep the transaction to read it afterwards.
     public var index: UInt64? { native.index() }
@@ -24,9 +29,44 @@ public final class Transaction: Sendable {
     public func query(_ sql: String, _ params: Params = []) async throws -> Rows {
         let statement = Statement(sql, params)
         return Rows(
-            try await cancellable { [native] in
+            try await run(sql) { [native] in
                 try await native.query(statement: statement.native, cancellation: $0)
             })
+    }
+
+    /// Runs a query and decodes all its rows: see `Row.decode`.
+    ///
+    /// - Throws: `DecodingError`, or `QuorumliteError` as for the query that returns `Rows`.
+    public func query<T: Decodable>(
+        _ sql: String, _ params: Params = [], as type: T.Type
+    ) async throws -> [T] {
+        try await query(sql, params).decode(type)
+    }
+
+    /// Runs a query and returns its first row, or nil if there is none.
+    ///
+    /// - Throws: `QuorumliteError` as for `query`.
+    public func queryOne(_ sql: String, _ params: Params = []) async throws -> Row? {
+        try await query(sql, params).first
+    }
+
+    /// Runs a query and decodes its first row, if there is one: see `Row.decode`.
+    ///
+    /// - Throws: `DecodingError`, or `QuorumliteError` as for `query`.
+    public func queryOne<T: Decodable>(
+        _ sql: String, _ params: Params = [], as type: T.Type
+    ) async throws -> T? {
+        try await query(sql, params).firstRow(as: type)
+    }
+
+    /// Runs a query and reads the first column of its first row, as `Row.get` does. Returns nil if
+    /// there is no row, or the value is NULL.
+    ///
+    /// - Throws: `ColumnError`, or `QuorumliteError` as for `query`.
+    public func queryValue<T: ValueReadable>(
+        _ sql: String, _ params: Params = [], as type: T.Type = T.self
+    ) async throws -> T? {
+        try await query(sql, params).firstValue(as: type)
     }
 
     /// Streams a result of any size. Read it before the transaction ends.
@@ -34,7 +74,7 @@ public final class Transaction: Sendable {
     /// The iteration throws `QuorumliteError` as for `query`.
     public func queryStream(_ sql: String, _ params: Params = []) -> RowStream {
         let statement = Statement(sql, params)
-        return RowStream { [native] in
+        return RowStream(trace: (tracer, sql)) { [native] in
             try await native.queryStream(statement: statement.native, cancellation: $0)
         }
     }
@@ -50,7 +90,7 @@ public final class Transaction: Sendable {
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {
         let statement = Statement(sql, params)
         return TransactionResult(
-            native: try await cancellable { [native] in
+            native: try await run(sql) { [native] in
                 try await native.execute(statement: statement.native, cancellation: $0)
             })
     }
@@ -60,11 +100,23 @@ public final class Transaction: Sendable {
     /// - Throws: `QuorumliteError` as for `execute`.
     @discardableResult
     public func executeBatch(_ statements: [Statement]) async throws -> [TransactionResult] {
-        let results = try await cancellable { [native] in
+        let results = try await run(statements.joinedSQL) { [native] in
             try await native.executeBatch(
                 statements: statements.map(\.native), cancellation: $0)
         }
         return results.map { TransactionResult(native: $0) }
+    }
+
+    /// Runs `sql` once with each of `rows` as its parameters, atomically. It takes the write lock.
+    /// The result has the total of the changed rows, and no rows.
+    ///
+    /// - Throws: `QuorumliteError` as for `execute`.
+    @discardableResult
+    public func executeMany(_ sql: String, _ rows: [Params]) async throws -> TransactionResult {
+        TransactionResult(
+            native: try await run(sql) { [native] in
+                try await native.executeMany(sql: sql, rows: rows.map(\.native), cancellation: $0)
+            })
     }
 
     /// Runs `body` in a savepoint and returns its result. An error or cancellation rolls back to
@@ -95,6 +147,19 @@ public final class Transaction: Sendable {
         if case .failure(let error) = await end(true) { throw QuorumliteError(any: error) }
         return result
     }
+
+    fileprivate func commit() async throws {
+        _ = try await tracer.run("COMMIT") {
+            try await detachable { [native] in try await native.commit() }
+        }
+    }
+
+    private func run<T: Sendable>(
+        _ sql: @autoclosure () -> String,
+        _ call: @escaping @Sendable (Cancellation) async throws -> T?
+    ) async throws -> T {
+        try await tracer.run(sql()) { try await cancellable(call) }
+    }
 }
 
 /// The result of a write in a transaction. In an optimistic one, **each property that you read**
@@ -115,6 +180,7 @@ public struct TransactionResult: Sendable {
 /// Runs `body` in a transaction and commits, retrying conflicts as `attempts` allows.
 func runTransaction<T: Sendable>(
     _ attempts: NativeAttempts,
+    _ hook: StatementHook,
     isolation: isolated (any Actor)? = #isolation,
     _ body: (Transaction) async throws -> T
 ) async throws -> T {
@@ -126,8 +192,9 @@ func runTransaction<T: Sendable>(
             throw QuorumliteError(any: error)
         }
         do {
-            let result = try await body(Transaction(attempt))
-            _ = try await detachable { try await attempt.commit() }
+            let transaction = Transaction(attempt, hook)
+            let result = try await within(transaction, body)
+            try await transaction.commit()
             return result
         } catch {
             // Runs even after cancellation. A no-op if the commit has ended the transaction.

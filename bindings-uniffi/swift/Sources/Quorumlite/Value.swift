@@ -1,7 +1,7 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// A value as SQLite stores it. The application converts other types, such as dates and decimals.
+/// A value as SQLite stores it. `ValueConvertible` and `ValueReadable` convert Swift's types.
 ///
 /// Values are equal if their types and contents are. Unlike `String`, TEXT compares code points.
 public enum Value: Sendable {

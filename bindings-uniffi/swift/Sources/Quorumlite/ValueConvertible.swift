@@ -89,12 +89,78 @@ extension Data: ValueConvertible, ValueReadable {
     }
 }
 
-extension [UInt8]: ValueConvertible, ValueReadable {
-    public var quorumliteValue: Value { .blob(Data(self)) }
+/// Stored as text in UTC, rounded to microseconds, such as `2027-01-04 12:30:00.250`. A date outside
+/// the years 0 to 9999 is stored as the nearest one within them.
+///
+/// Read from ISO 8601 text, which is in UTC unless it has an offset, or from seconds since 1970.
+extension Date: ValueConvertible, ValueReadable {
+    public var quorumliteValue: Value { DateText.format(self).map(Value.text) ?? .null }
 
     public init?(quorumliteValue value: Value) {
-        guard case .blob(let v) = value else { return nil }
-        self = [UInt8](v)
+        switch value {
+        case .integer(let seconds): self.init(timeIntervalSince1970: Double(seconds))
+        case .real(let seconds): self.init(timeIntervalSince1970: seconds)
+        case .text(let text):
+            guard let date = DateText.parse(text) else { return nil }
+            self = date
+        case .null, .blob: return nil
+        }
+    }
+}
+
+/// Stored as lower-case text. Read from text, or from a BLOB of 16 bytes.
+extension UUID: ValueConvertible, ValueReadable {
+    public var quorumliteValue: Value { .text(uuidString.lowercased()) }
+
+    public init?(quorumliteValue value: Value) {
+        switch value {
+        case .text(let text): self.init(uuidString: text)
+        case .blob(let data) where data.count == 16:
+            self.init(uuid: data.withUnsafeBytes { $0.loadUnaligned(as: uuid_t.self) })
+        default: return nil
+        }
+    }
+}
+
+/// The element of an array that is stored as a BLOB: `UInt8`, or `Float` for a vector.
+public protocol BlobElement: Sendable {
+    /// The stored bytes of an array.
+    static func quorumliteBlob(of elements: [Self]) -> Data
+    /// Returns nil if `blob` is not the stored form of an array.
+    static func elements(quorumliteBlob blob: Data) -> [Self]?
+}
+
+extension UInt8: BlobElement {
+    public static func quorumliteBlob(of elements: [UInt8]) -> Data { Data(elements) }
+    public static func elements(quorumliteBlob blob: Data) -> [UInt8]? { [UInt8](blob) }
+}
+
+/// Each element has 32 bits, in little-endian order.
+extension Float: BlobElement {
+    public static func quorumliteBlob(of elements: [Float]) -> Data {
+        elements.map(\.bitPattern.littleEndian).withUnsafeBytes { Data($0) }
+    }
+
+    public static func elements(quorumliteBlob blob: Data) -> [Float]? {
+        let size = MemoryLayout<Float>.size
+        guard blob.count.isMultiple(of: size) else { return nil }
+        return blob.withUnsafeBytes { (bytes: UnsafeRawBufferPointer) in
+            stride(from: 0, to: bytes.count, by: size).map { offset in
+                let bits = bytes.loadUnaligned(fromByteOffset: offset, as: UInt32.self)
+                return Float(bitPattern: UInt32(littleEndian: bits))
+            }
+        }
+    }
+}
+
+extension Array: ValueConvertible, ValueReadable where Element: BlobElement {
+    public var quorumliteValue: Value { .blob(Element.quorumliteBlob(of: self)) }
+
+    public init?(quorumliteValue value: Value) {
+        guard let blob = value.data, let elements = Element.elements(quorumliteBlob: blob) else {
+            return nil
+        }
+        self = elements
     }
 }
 

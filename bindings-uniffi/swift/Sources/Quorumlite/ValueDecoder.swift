@@ -3,6 +3,7 @@ import Foundation
 /// Decodes one column of a row, by the rules of `Row.decode`.
 struct ValueDecoder: Decoder, SingleValueDecodingContainer {
     let value: Value
+    let column: String
     let key: (any CodingKey)?
     var codingPath: [any CodingKey] { key.map { [$0] } ?? [] }
     var userInfo: [CodingUserInfoKey: Any] { [:] }
@@ -39,8 +40,8 @@ struct ValueDecoder: Decoder, SingleValueDecodingContainer {
         if type == UInt64.self {
             return try required(value.int64.flatMap(UInt64.init(exactly:))) as T
         }
-        if type == Date.self { return try required(date) as T }
-        if type == UUID.self { return try required(uuid) as T }
+        // A vector may also be stored as JSON.
+        if type == [Float].self || type == [Float]?.self, value.string != nil { return nil }
         if type == URL.self { return try required(value.string.flatMap(URL.init(string:))) as T }
         if type == Decimal.self { return try required(decimal) as T }
         guard let readable = type as? any ValueReadable.Type else { return nil }
@@ -55,7 +56,9 @@ struct ValueDecoder: Decoder, SingleValueDecodingContainer {
     }
 
     private func context(_ message: String, _ cause: (any Error)? = nil) -> DecodingError.Context {
-        .init(codingPath: codingPath, debugDescription: message, underlyingError: cause)
+        .init(
+            codingPath: codingPath, debugDescription: "column \(column): \(message)",
+            underlyingError: cause)
     }
 
     private var number: Double? { value.double ?? value.int64.map(Double.init) }
@@ -63,16 +66,6 @@ struct ValueDecoder: Decoder, SingleValueDecodingContainer {
     private var decimal: Decimal? {
         // `Decimal(string:)` ignores anything after a number.
         Double(value.description) == nil ? nil : Decimal(string: value.description)
-    }
-
-    private var uuid: UUID? {
-        guard let data = value.data else { return value.string.flatMap(UUID.init(uuidString:)) }
-        guard data.count == 16 else { return nil }
-        return UUID(uuid: data.withUnsafeBytes { $0.loadUnaligned(as: uuid_t.self) })
-    }
-
-    private var date: Date? {
-        number.map(Date.init(timeIntervalSince1970:)) ?? value.string.flatMap(DateText.shared.parse)
     }
 
     private func json<T: Decodable>(_ type: T.Type) throws -> T {
@@ -92,22 +85,3 @@ struct ValueDecoder: Decoder, SingleValueDecodingContainer {
 
 /// A type asked for a container, which only JSON text has.
 private struct NeedsJSON: Error {}
-
-/// Parses ISO 8601, and the results of SQLite's `date()` and `datetime()`.
-private final class DateText: @unchecked Sendable {
-    static let shared = DateText()
-
-    // Guards the formatters, which are slow to create.
-    private let lock = NSLock()
-    private let whole = ISO8601DateFormatter()
-    private let fractional = ISO8601DateFormatter()
-
-    init() { fractional.formatOptions.insert(.withFractionalSeconds) }
-
-    func parse(_ text: String) -> Date? {
-        var time = text.count > 10 ? String(text.dropFirst(11)) : "00:00:00"
-        if !time.contains(where: { "Z+-".contains($0) }) { time += "Z" }
-        let formatter = time.contains(".") ? fractional : whole
-        return lock.withLock { formatter.date(from: "\(text.prefix(10))T\(time)") }
-    }
-}

@@ -4,7 +4,7 @@
 import Foundation
 internal import QuorumliteFFI
 
-extension Node {
+extension Database {
 
     /// Runs one write on the cluster and returns when it is committed. Any node accepts writes. A
     /// write is retried across leader changes until the timeout, and applied at most once.
@@ -26,9 +26,10 @@ extension Node {
     ///   - `forbidden` if the statement needs a session, as BEGIN and ATTACH do.
     ///   - `busy` if a transaction held the write lock too long, or the statement exceeds 16 MiB.
     ///   - `unavailable` if there is no leader or no quorum.
-    ///   - `timeout` if the deadline passed. The error code says whether the write may still be
+    ///   - `timeout` if the deadline passed. `maybeApplied` says whether the write may still be
     ///     applied. Retrying with the same `key` is safe.
-    ///   - `config` if the key belongs to another write (`CONFIG_KEY_REUSED`).
+    ///   - `config` if the key belongs to another write (`CONFIG_KEY_REUSED`), or if this is called
+    ///     within a transaction that holds the write lock (`CONFIG_DEADLOCK`).
     @discardableResult
     public func execute(_ sql: String, _ params: Params = [], timeout: TimeInterval? = nil, key: String? = nil) async throws -> ExecuteResult {
         try await execute(Statement(sql, params), options: WriteOptions(timeout: timeout, key: key))
@@ -51,6 +52,25 @@ extension Node {
     @discardableResult
     public func executeBatch(_ statements: [Statement], timeout: TimeInterval? = nil, key: String? = nil) async throws -> [ExecuteResult] {
         try await executeBatch(statements, options: WriteOptions(timeout: timeout, key: key))
+    }
+
+    /// Runs `sql` once with each of `rows` as its parameters, as one atomic write. The result has
+    /// the total of the changed rows, the last inserted rowid, and no rows.
+    ///
+    /// ```swift
+    /// try await node.executeMany("INSERT INTO person(name) VALUES (?)", [["ann"], ["bob"]])
+    /// ```
+    ///
+    /// - Parameter timeout: The deadline of the call. A write that misses it may still be
+    ///   applied; the error's code says so. For a queued write, it limits only the wait for
+    ///   space in the queue. Given in seconds.
+    /// - Parameter key: An idempotency key of 1 to 255 bytes, unique to this write. Repeating
+    ///   an applied write with the same key within a day, on any node, returns the first result
+    ///   and applies nothing. A failed write does not use up its key.
+    /// - Throws: `QuorumliteError` as for `executeBatch`.
+    @discardableResult
+    public func executeMany(_ sql: String, _ rows: [Params], timeout: TimeInterval? = nil, key: String? = nil) async throws -> ExecuteResult {
+        try await executeMany(sql, rows, options: WriteOptions(timeout: timeout, key: key))
     }
 
     /// Queues a write and returns without waiting for its commit. Queued writes are sent in groups
@@ -88,28 +108,6 @@ extension Node {
     /// }
     /// ```
     ///
-    /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
-    ///   Older data fails with `STALE`. Given in seconds.
-    /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
-    ///   to each batch. Given in seconds.
-    /// - Throws: `QuorumliteError`:
-    ///   - `sql` if the SQL or its parameters are invalid.
-    ///   - `forbidden` if the statement writes.
-    ///   - `busy` if the result exceeds 64 MiB. Use `queryStream` instead.
-    ///   - `unavailable` if the consistency level or the staleness limit cannot be met.
-    ///   - `timeout` if the deadline passed.
-    public func query(_ sql: String, _ params: Params = [], maxStaleness: TimeInterval? = nil, timeout: TimeInterval? = nil) async throws -> Rows {
-        try await query(Statement(sql, params), options: ReadOptions(maxStaleness: maxStaleness, timeout: timeout))
-    }
-
-    /// Runs a query and returns all its rows. Cancellation stops the read, here or on the leader.
-    ///
-    /// ```swift
-    /// for row in try await node.query("SELECT id FROM person WHERE name = ?", ["ann"]) {
-    ///     print(try row.get("id", as: Int.self))
-    /// }
-    /// ```
-    ///
     /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
     ///   however old) to `linearizable`. The default is the node's level. See
     ///   `docs/consistency.md`.
@@ -123,31 +121,81 @@ extension Node {
     ///   - `busy` if the result exceeds 64 MiB. Use `queryStream` instead.
     ///   - `unavailable` if the consistency level or the staleness limit cannot be met.
     ///   - `timeout` if the deadline passed.
-    public func query(_ sql: String, _ params: Params = [], consistency: Consistency, maxStaleness: TimeInterval? = nil, timeout: TimeInterval? = nil) async throws -> Rows {
+    public func query(_ sql: String, _ params: Params = [], consistency: Consistency = .automatic, maxStaleness: TimeInterval? = nil, timeout: TimeInterval? = nil) async throws -> Rows {
         try await query(Statement(sql, params), options: ReadOptions(consistency: consistency.native, maxStaleness: maxStaleness, timeout: timeout))
     }
 
-    /// Streams a result of any size, keeping a few hundred rows in memory.
-    ///
-    /// Each iteration reads one snapshot. Avoid long pauses, because SQLite's write-ahead log grows
-    /// meanwhile.
-    ///
-    /// The iteration throws `busy` if too many streams are open, or this one was idle for too
-    /// long; other errors as for `query`.
+    /// Runs a query and decodes all its rows: see `Row.decode`.
     ///
     /// ```swift
-    /// for try await row in node.queryStream("SELECT name FROM person") {
-    ///     print(try row.get("name", as: String.self))
-    /// }
+    /// struct Person: Decodable { let name: String }
+    /// print(try await node.query("SELECT name FROM person", as: Person.self))
     /// ```
+    ///
+    /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
+    ///   however old) to `linearizable`. The default is the node's level. See
+    ///   `docs/consistency.md`.
     /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
     ///   Older data fails with `STALE`. Given in seconds.
     /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
     ///   to each batch. Given in seconds.
-    /// - Parameter idleTimeout: How long a stream may go unread; 5 minutes if unset. It then
-    ///   releases its snapshot and fails with `BUSY_TRANSACTION_TIME`. Given in seconds.
-    public func queryStream(_ sql: String, _ params: Params = [], maxStaleness: TimeInterval? = nil, timeout: TimeInterval? = nil, idleTimeout: TimeInterval? = nil) -> RowStream {
-        queryStream(Statement(sql, params), options: ReadOptions(maxStaleness: maxStaleness, timeout: timeout, idleTimeout: idleTimeout))
+    /// - Throws: `DecodingError`, or `QuorumliteError` as for the query that returns `Rows`.
+    public func query<T: Decodable>(_ sql: String, _ params: Params = [], as type: T.Type, consistency: Consistency = .automatic, maxStaleness: TimeInterval? = nil, timeout: TimeInterval? = nil) async throws -> [T] {
+        try await query(Statement(sql, params), as: type, options: ReadOptions(consistency: consistency.native, maxStaleness: maxStaleness, timeout: timeout))
+    }
+
+    /// Runs a query and returns its first row, or nil if there is none. The query runs to its end,
+    /// so give it a LIMIT if many rows can match.
+    ///
+    /// ```swift
+    /// if let row = try await node.queryOne("SELECT name FROM person WHERE id = ?", [1]) {
+    ///     print(row[0])
+    /// }
+    /// ```
+    ///
+    /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
+    ///   however old) to `linearizable`. The default is the node's level. See
+    ///   `docs/consistency.md`.
+    /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
+    ///   Older data fails with `STALE`. Given in seconds.
+    /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
+    ///   to each batch. Given in seconds.
+    /// - Throws: `QuorumliteError` as for `query`.
+    public func queryOne(_ sql: String, _ params: Params = [], consistency: Consistency = .automatic, maxStaleness: TimeInterval? = nil, timeout: TimeInterval? = nil) async throws -> Row? {
+        try await queryOne(Statement(sql, params), options: ReadOptions(consistency: consistency.native, maxStaleness: maxStaleness, timeout: timeout))
+    }
+
+    /// Runs a query and decodes its first row, if there is one: see `Row.decode`.
+    ///
+    /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
+    ///   however old) to `linearizable`. The default is the node's level. See
+    ///   `docs/consistency.md`.
+    /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
+    ///   Older data fails with `STALE`. Given in seconds.
+    /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
+    ///   to each batch. Given in seconds.
+    /// - Throws: `DecodingError`, or `QuorumliteError` as for `query`.
+    public func queryOne<T: Decodable>(_ sql: String, _ params: Params = [], as type: T.Type, consistency: Consistency = .automatic, maxStaleness: TimeInterval? = nil, timeout: TimeInterval? = nil) async throws -> T? {
+        try await queryOne(Statement(sql, params), as: type, options: ReadOptions(consistency: consistency.native, maxStaleness: maxStaleness, timeout: timeout))
+    }
+
+    /// Runs a query and reads the first column of its first row, as `Row.get` does. Returns nil if
+    /// there is no row, or the value is NULL.
+    ///
+    /// ```swift
+    /// print(try await node.queryValue("SELECT count(*) FROM person", as: Int.self) ?? 0)
+    /// ```
+    ///
+    /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
+    ///   however old) to `linearizable`. The default is the node's level. See
+    ///   `docs/consistency.md`.
+    /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
+    ///   Older data fails with `STALE`. Given in seconds.
+    /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
+    ///   to each batch. Given in seconds.
+    /// - Throws: `ColumnError`, or `QuorumliteError` as for `query`.
+    public func queryValue<T: ValueReadable>(_ sql: String, _ params: Params = [], as type: T.Type = T.self, consistency: Consistency = .automatic, maxStaleness: TimeInterval? = nil, timeout: TimeInterval? = nil) async throws -> T? {
+        try await queryValue(Statement(sql, params), as: type, options: ReadOptions(consistency: consistency.native, maxStaleness: maxStaleness, timeout: timeout))
     }
 
     /// Streams a result of any size, keeping a few hundred rows in memory.
@@ -172,14 +220,15 @@ extension Node {
     ///   to each batch. Given in seconds.
     /// - Parameter idleTimeout: How long a stream may go unread; 5 minutes if unset. It then
     ///   releases its snapshot and fails with `BUSY_TRANSACTION_TIME`. Given in seconds.
-    public func queryStream(_ sql: String, _ params: Params = [], consistency: Consistency, maxStaleness: TimeInterval? = nil, timeout: TimeInterval? = nil, idleTimeout: TimeInterval? = nil) -> RowStream {
+    public func queryStream(_ sql: String, _ params: Params = [], consistency: Consistency = .automatic, maxStaleness: TimeInterval? = nil, timeout: TimeInterval? = nil, idleTimeout: TimeInterval? = nil) -> RowStream {
         queryStream(Statement(sql, params), options: ReadOptions(consistency: consistency.native, maxStaleness: maxStaleness, timeout: timeout, idleTimeout: idleTimeout))
     }
 
     /// Runs `body` in a transaction, commits it, and returns the result of `body`.
     ///
-    /// **`body` may run more than once**, if a concurrent write changes what it read (optimistic
-    /// concurrency), so avoid side effects. An error or cancellation rolls back and is rethrown.
+    /// By default its first statement waits for the write lock, so pass `readOnly` if it only reads.
+    /// **`body` may run more than once**: it is retried after a failover, or a conflict in the
+    /// optimistic mode, so avoid side effects. An error or cancellation rolls back and is rethrown.
     ///
     /// ```swift
     /// let balance = try await node.transaction { tx in
@@ -191,45 +240,13 @@ extension Node {
     /// ```
     ///
     /// - Parameter retries: The maximum number of retries after a conflict; 10 by default.
-    /// - Parameter readOnly: Allows only reads, all from one snapshot.
-    /// - Parameter mode: When to take the write lock; `optimistic` by default. A retry after
-    ///   two conflicts uses `immediate`.
-    /// - Parameter timeout: The deadline of each call. Given in seconds.
-    /// - Parameter idleTimeout: The longest pause between statements before the transaction can
-    ///   lose its snapshot or the write lock; 5 s by default. Given in seconds.
-    /// - Parameter totalTimeout: The time limit, counted from the first statement; 60 s by
-    ///   default. Given in seconds.
-    /// - Parameter key: An idempotency key, as for a single write. If it has already committed,
-    ///   the first statement or the commit fails with `ALREADY_COMMITTED`.
-    /// - Throws: `QuorumliteError`:
-    ///   - `conflict` if the last attempt also conflicted. Nothing was applied.
-    ///   - `timeout` if the deadline passed. The error code says whether the commit may still be
-    ///     applied.
-    ///   - `alreadyCommitted` if a transaction with this `key` has already committed.
-    public func transaction<T: Sendable>(retries: UInt32? = nil, readOnly: Bool = false, mode: TransactionMode? = nil, timeout: TimeInterval? = nil, idleTimeout: TimeInterval? = nil, totalTimeout: TimeInterval? = nil, key: String? = nil, isolation: isolated (any Actor)? = #isolation, _ body: (Transaction) async throws -> T) async throws -> T {
-        try await transaction(options: TransactionOptions(retries: retries, readOnly: readOnly, mode: mode?.native, timeout: timeout, idleTimeout: idleTimeout, totalTimeout: totalTimeout, key: key), isolation: isolation, body)
-    }
-
-    /// Runs `body` in a transaction, commits it, and returns the result of `body`.
-    ///
-    /// **`body` may run more than once**, if a concurrent write changes what it read (optimistic
-    /// concurrency), so avoid side effects. An error or cancellation rolls back and is rethrown.
-    ///
-    /// ```swift
-    /// let balance = try await node.transaction { tx in
-    ///     let rows = try await tx.query("SELECT balance FROM account WHERE id = 1")
-    ///     let left = try rows[0].get("balance", as: Int.self) - 30
-    ///     try await tx.execute("UPDATE account SET balance = ? WHERE id = 1", [left])
-    ///     return left
-    /// }
-    /// ```
-    ///
-    /// - Parameter retries: The maximum number of retries after a conflict; 10 by default.
-    /// - Parameter readOnly: Allows only reads, all from one snapshot.
+    /// - Parameter readOnly: Allows only reads, all from one snapshot. Such a transaction never
+    ///   takes the write lock.
     /// - Parameter consistency: How fresh the snapshot must be; by default the node's level. A
     ///   transaction that writes is validated against the newest state regardless.
-    /// - Parameter mode: When to take the write lock; `optimistic` by default. A retry after
-    ///   two conflicts uses `immediate`.
+    /// - Parameter mode: When to take the write lock. The default is `immediate`, or
+    ///   `optimistic` on a dial-out replica. A retry after two conflicts always takes the lock
+    ///   at once.
     /// - Parameter timeout: The deadline of each call. Given in seconds.
     /// - Parameter idleTimeout: The longest pause between statements before the transaction can
     ///   lose its snapshot or the write lock; 5 s by default. Given in seconds.
@@ -239,39 +256,12 @@ extension Node {
     ///   the first statement or the commit fails with `ALREADY_COMMITTED`.
     /// - Throws: `QuorumliteError`:
     ///   - `conflict` if the last attempt also conflicted. Nothing was applied.
-    ///   - `timeout` if the deadline passed. The error code says whether the commit may still be
+    ///   - `timeout` if the deadline passed. `maybeApplied` says whether the commit may still be
     ///     applied.
     ///   - `alreadyCommitted` if a transaction with this `key` has already committed.
-    public func transaction<T: Sendable>(retries: UInt32? = nil, readOnly: Bool = false, consistency: Consistency, mode: TransactionMode? = nil, timeout: TimeInterval? = nil, idleTimeout: TimeInterval? = nil, totalTimeout: TimeInterval? = nil, key: String? = nil, isolation: isolated (any Actor)? = #isolation, _ body: (Transaction) async throws -> T) async throws -> T {
+    ///   - `config` if an enclosing transaction holds the write lock (`CONFIG_DEADLOCK`).
+    public func transaction<T: Sendable>(retries: UInt32? = nil, readOnly: Bool = false, consistency: Consistency = .automatic, mode: TransactionMode? = nil, timeout: TimeInterval? = nil, idleTimeout: TimeInterval? = nil, totalTimeout: TimeInterval? = nil, key: String? = nil, isolation: isolated (any Actor)? = #isolation, _ body: (Transaction) async throws -> T) async throws -> T {
         try await transaction(options: TransactionOptions(retries: retries, readOnly: readOnly, consistency: consistency.native, mode: mode?.native, timeout: timeout, idleTimeout: idleTimeout, totalTimeout: totalTimeout, key: key), isolation: isolation, body)
-    }
-
-    /// Opens a SQLite connection, in which BEGIN and COMMIT are statements. It suits drivers
-    /// and tools; in an application, `transaction` is simpler.
-    ///
-    /// ```swift
-    /// let session = try node.session()
-    /// try await session.execute("BEGIN")
-    /// try await session.execute("INSERT INTO person(name) VALUES (?)", ["ann"])
-    /// try await session.execute("COMMIT")
-    /// try await session.close()
-    /// ```
-    /// - Parameter timeout: The deadline of each statement. If unset, the node's timeout limits
-    ///   only waiting. Given in seconds.
-    /// - Parameter idleTimeout: The longest pause between two statements of a transaction; 60 s
-    ///   by default. A holder of the write lock may pause longer while no other writer waits. A
-    ///   stream outside a transaction may go unread for as long, but at least 5 minutes. Given
-    ///   in seconds.
-    /// - Parameter totalTimeout: How long a transaction may take from its first statement on;
-    ///   unlimited by default. Given in seconds.
-    /// - Parameter after: Reads include at least this log index, typically another session's
-    ///   `Session.index`.
-    /// - Parameter transactionMode: The mode of a plain BEGIN; `deferred` by default, as in
-    ///   SQLite.
-    /// - Parameter lossyText: Replaces invalid UTF-8 with U+FFFD instead of failing with
-    ///   `SQL_INVALID_UTF8`.
-    public func session(timeout: TimeInterval? = nil, idleTimeout: TimeInterval? = nil, totalTimeout: TimeInterval? = nil, after: UInt64? = nil, transactionMode: TransactionMode? = nil, lossyText: Bool = false) throws -> Session {
-        try session(options: SessionOptions(timeout: timeout, idleTimeout: idleTimeout, totalTimeout: totalTimeout, after: after, transactionMode: transactionMode?.native, lossyText: lossyText))
     }
 
     /// Opens a SQLite connection, in which BEGIN and COMMIT are statements. It suits drivers
@@ -300,11 +290,11 @@ extension Node {
     ///   SQLite.
     /// - Parameter lossyText: Replaces invalid UTF-8 with U+FFFD instead of failing with
     ///   `SQL_INVALID_UTF8`.
-    public func session(consistency: Consistency, timeout: TimeInterval? = nil, idleTimeout: TimeInterval? = nil, totalTimeout: TimeInterval? = nil, after: UInt64? = nil, transactionMode: TransactionMode? = nil, lossyText: Bool = false) throws -> Session {
+    public func session(consistency: Consistency = .automatic, timeout: TimeInterval? = nil, idleTimeout: TimeInterval? = nil, totalTimeout: TimeInterval? = nil, after: UInt64? = nil, transactionMode: TransactionMode? = nil, lossyText: Bool = false) throws -> Session {
         try session(options: SessionOptions(consistency: consistency.native, timeout: timeout, idleTimeout: idleTimeout, totalTimeout: totalTimeout, after: after, transactionMode: transactionMode?.native, lossyText: lossyText))
     }
 
-    /// Writes a consistent backup of this node's database while the node keeps serving. It includes
+    /// Writes a consistent backup of this database while the node keeps serving. It includes
     /// everything that this handle has written or read. The file appears only once complete and
     /// verified. `progress` is called periodically.
     ///
@@ -318,8 +308,8 @@ extension Node {
     ///   file is an error.
     /// - Parameter vacuum: Runs `VACUUM` on the copy to remove free pages. This needs disk
     ///   space for two copies.
-    /// - Parameter compress: Compresses with gzip. `Node.load`, `Config.importFile` and
-    ///   `Node.executeScriptFile` accept compressed files.
+    /// - Parameter compress: Compresses with gzip. `Database.load`, `Config.importFile` and
+    ///   `Database.executeScriptFile` accept compressed files.
     /// - Parameter after: Waits until this log index is applied, for example that of a write
     ///   made on another node.
     /// - Throws: `QuorumliteError`:
@@ -337,8 +327,8 @@ extension Node {
     /// - Parameter format: The file format; a SQLite file by default.
     /// - Parameter vacuum: Runs `VACUUM` on the copy to remove free pages. This needs disk
     ///   space for two copies.
-    /// - Parameter compress: Compresses with gzip. `Node.load`, `Config.importFile` and
-    ///   `Node.executeScriptFile` accept compressed files.
+    /// - Parameter compress: Compresses with gzip. `Database.load`, `Config.importFile` and
+    ///   `Database.executeScriptFile` accept compressed files.
     /// - Parameter after: Waits until this log index is applied, for example that of a write
     ///   made on another node.
     @discardableResult
@@ -346,10 +336,46 @@ extension Node {
         try await backup(to: write, options: BackupOptions(format: format?.native, vacuum: vacuum, compress: compress, after: after), isolation: isolation, progress: progress)
     }
 
+    /// Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.
+    ///
+    /// - Throws: `config` (`CONFIG_FEED_UNKNOWN`) if there is no such feed. Otherwise as
+    /// `Database.execute`.
+    public func dropFeed(_ name: String) async throws {
+        try await detachable({ [native] in try await native.dropFeed(name: name) })
+    }
+
+    /// Lets a cluster that was restored from a backup send the webhook of the feed `name`.
+    ///
+    /// - Throws: As `Database.dropFeed`.
+    public func resumeFeed(_ name: String) async throws {
+        try await detachable({ [native] in try await native.resumeFeed(name: name) })
+    }
+
+    /// Lists the feeds of this handle's database by name. The answer is as fresh as this
+    /// handle's reads.
+    ///
+    /// - Throws: As `Database.query`.
+    public func feeds() async throws -> [FeedInfo] {
+        try await detachable({ [native] in try await native.feeds() }).map { FeedInfo($0) }
+    }
+
+    /// Waits until every write queued so far for this database has succeeded or failed.
+    ///
+    /// Durations are in seconds.
+    ///
+    /// - Throws: `timeout` (`TIMEOUT`) if some are still pending, which does not cancel them;
+    /// `closed`.
+    public func flush(timeout: TimeInterval? = nil) async throws {
+        try await detachable({ [native] in try await native.flush(timeout: timeout) })
+    }
+}
+
+extension Node {
+
     /// The names of the node's databases: first `main`, and then the others, sorted. A device
     /// has only those of its token. The answer is as fresh as this handle's reads.
     ///
-    /// - Throws: As `Node.query`.
+    /// - Throws: As `Database.query`.
     public func databases() async throws -> [String] {
         try await detachable({ [native] in try await native.databases() })
     }
@@ -362,32 +388,9 @@ extension Node {
     /// hour, in `databases/dropped` of its data directory.
     ///
     /// - Throws: `config` if there is no such database (`CONFIG_DATABASE_UNKNOWN`), or for
-    /// `main` (`CONFIG_INVALID`); otherwise as `Node.execute`.
+    /// `main` (`CONFIG_INVALID`); otherwise as `Database.execute`.
     public func dropDatabase(_ name: String) async throws {
         try await detachable({ [native] in try await native.dropDatabase(name: name) })
-    }
-
-    /// Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.
-    ///
-    /// - Throws: `config` (`CONFIG_FEED_UNKNOWN`) if there is no such feed. Otherwise as
-    /// `Node.execute`.
-    public func dropFeed(_ name: String) async throws {
-        try await detachable({ [native] in try await native.dropFeed(name: name) })
-    }
-
-    /// Lets a cluster that was restored from a backup send the webhook of the feed `name`.
-    ///
-    /// - Throws: As `Node.dropFeed`.
-    public func resumeFeed(_ name: String) async throws {
-        try await detachable({ [native] in try await native.resumeFeed(name: name) })
-    }
-
-    /// Lists the feeds of this handle's database by name. The answer is as fresh as this
-    /// handle's reads.
-    ///
-    /// - Throws: As `Node.query`.
-    public func feeds() async throws -> [FeedInfo] {
-        try await detachable({ [native] in try await native.feeds() }).map { FeedInfo($0) }
     }
 
     /// Disconnects the node from its cluster until `Node.resume`, for example while a mobile
@@ -418,7 +421,7 @@ extension Node {
     /// already be outdated.
     ///
     /// - Throws: `config` (`CONFIG_INVALID`) if the name is not 1 to 255 bytes long. Otherwise
-    /// as `Node.query`.
+    /// as `Database.query`.
     public func lockHolder(_ name: String) async throws -> LockHolder? {
         try await detachable({ [native] in try await native.lockHolder(name: name) }).map { LockHolder($0) }
     }
@@ -519,9 +522,9 @@ extension Node {
     }
 
     /// Returns a value for the option `Config.token`, with which one device can replicate
-    /// `databases`, and learns nothing about others. By default that is only this handle's
-    /// database. In a name, `*` stands for any text, and never matches `main`. The cluster
-    /// keeps only the token's hash, so it cannot be shown again.
+    /// `databases`, and learns nothing about others. By default that is only the database that
+    /// this node was opened with. In a name, `*` stands for any text, and never matches `main`.
+    /// The cluster keeps only the token's hash, so it cannot be shown again.
     ///
     /// `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is
     /// replaced and the device keeps its outbox. `expires` is the lifetime from now; by default
@@ -531,8 +534,8 @@ extension Node {
     /// Durations are in seconds.
     ///
     /// - Throws: `config` (`CONFIG_INVALID`) for an invalid name, lifetime or list, or a node
-    /// without a secret or certificates. Otherwise as `Node.execute`; after an unknown outcome,
-    /// call it again.
+    /// without a secret or certificates. Otherwise as `Database.execute`; after an unknown
+    /// outcome, call it again.
     public func issueToken(_ name: String, rights: Rights = .read, expires: TimeInterval? = nil, databases: [String]? = nil) async throws -> String {
         try await detachable({ [native] in try await native.issueToken(name: name, rights: rights.native, expires: expires, databases: databases) })
     }
@@ -542,7 +545,7 @@ extension Node {
     /// has.
     ///
     /// - Throws: `config` (`CONFIG_INVALID`) if there is no such token. Otherwise as
-    /// `Node.execute`.
+    /// `Database.execute`.
     public func revokeToken(_ name: String) async throws {
         try await detachable({ [native] in try await native.revokeToken(name: name) })
     }
@@ -550,18 +553,8 @@ extension Node {
     /// Lists the tokens by name, including expired ones. The answer is as fresh as this
     /// handle's reads.
     ///
-    /// - Throws: As `Node.query`.
+    /// - Throws: As `Database.query`.
     public func tokens() async throws -> [TokenInfo] {
         try await detachable({ [native] in try await native.tokens() }).map { TokenInfo($0) }
-    }
-
-    /// Waits until every write queued so far for this database has succeeded or failed.
-    ///
-    /// Durations are in seconds.
-    ///
-    /// - Throws: `timeout` (`TIMEOUT`) if some are still pending, which does not cancel them;
-    /// `closed`.
-    public func flush(timeout: TimeInterval? = nil) async throws {
-        try await detachable({ [native] in try await native.flush(timeout: timeout) })
     }
 }

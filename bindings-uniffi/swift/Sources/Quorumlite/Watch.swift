@@ -29,7 +29,7 @@ public struct Watch: AsyncSequence, Sendable {
     }
 }
 
-extension Node {
+extension Database {
     /// A live query: yields its result at once, and again whenever a write on any node has changed
     /// it. A slow consumer gets only the newest result and never delays writes.
     ///

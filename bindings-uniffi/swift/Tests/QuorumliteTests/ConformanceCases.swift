@@ -114,12 +114,32 @@ struct FeedStep {
     }
 }
 
+/// The error that a step expects.
+struct ExpectedError: Equatable {
+    let kind: String
+    let code: String
+    let maybeApplied: Bool
+}
+
+/// The `migrations` of a `database` step.
+private func readMigrations(_ table: Table) throws -> [Migration] {
+    let list: [Any] = try table.find("migrations") ?? []
+    return try zip(UInt64(1)..., list).map { version, raw in
+        let migration = try Table(raw, ["sql", "function"], "migration")
+        if let sql: String = try migration.find("sql") {
+            return Migration(version, "step", sql: sql)
+        }
+        let sql: String = try migration.get("function")
+        return Migration(version, "step") { try await $0.execute(sql, [$0.database]) }
+    }
+}
+
 /// One call and its expected outcome.
 struct Step {
     let verb: String
     let calls: [Statement]
     let outcomes: [Outcome]
-    let error: (kind: String, code: String)?
+    let error: ExpectedError?
     /// Whether the session must be in a transaction afterwards.
     let inTransaction: Bool?
     /// The body of a transaction step.
@@ -127,24 +147,41 @@ struct Step {
     /// Whether a `watch_next` step expects a result.
     var expectsResult = true
     var feed: FeedStep?
+    /// What the caller of a transaction step executes on the node, within the callback.
+    var outside: String?
+    /// The parameters of an `execute_many` step.
+    var each: [Params] = []
+    let migrations: [Migration]
+    /// Whether the call is made on `database` instead of the node.
+    let onDatabase: Bool
+    let prefix: String
+
     /// The name in a `token` step.
-    var device = ""
+    var device: String { prefix + "device" }
+    /// The name of the case's database.
+    var database: String { prefix + "db/tenant" }
 
     var text: String { "\(verb): \(calls.map(\.sql).joined(separator: "; "))" }
 
     init(_ raw: Any, _ prefix: String) throws {
         let verbs = [
             "execute", "execute_batch", "outbox", "query", "session", "script", "transaction",
-            "token", "watch", "watch_next", "lifecycle", "feed",
+            "token", "watch", "watch_next", "lifecycle", "feed", "execute_many", "query_one",
+            "query_value", "database", "statements",
         ]
         let given = (raw as? [String: Any]).map { t in verbs.filter { t[$0] != nil } } ?? []
         guard given.count == 1 else { throw FormatError("a step has one verb, not \(given)") }
         verb = given[0]
         let results = ["columns", "rows"]
         let counts = ["rows_affected", "last_insert_rowid"]
+        let withoutDatabase = [
+            "session", "outbox", "token", "watch", "watch_next", "lifecycle", "feed", "database",
+            "statements",
+        ]
+        let common = [verb, "error"] + (withoutDatabase.contains(verb) ? [] : ["on_database"])
         let table: Table
         if verb == "execute_batch" || verb == "outbox" {
-            table = try Table(raw, [verb, "results", "error"], "step")
+            table = try Table(raw, common + ["results"], "step")
             calls = try table.list(verb).map {
                 let call = try Table($0, ["sql", "params"], "statement")
                 return try Step.call(call.get("sql"), call.find("params"), prefix)
@@ -157,12 +194,13 @@ struct Step {
                 throw FormatError("as many results as statements")
             }
         } else if verb == "transaction" {
-            table = try Table(raw, [verb, "error"] + results, "step")
+            table = try Table(raw, common + results + ["outside"], "step")
+            outside = try table.find("outside").map { try Step.call($0, nil, prefix).sql }
             actions = try table.list(verb).map { try Action($0, prefix) }
             calls = [Statement("\(actions)")]
             outcomes = [try Outcome(table, prefix)]
         } else if verb == "watch_next" {
-            table = try Table(raw, [verb, "error"] + results, "step")
+            table = try Table(raw, common + results, "step")
             expectsResult = try table.get(verb)
             calls = []
             outcomes = [try Outcome(table, prefix)]
@@ -173,20 +211,29 @@ struct Step {
                 case "session": results + ["params", "in_transaction"]
                 case "lifecycle": [String]()
                 case "script": ["rows_affected"]
-                case "token": ["rows"]
+                case "execute_many": counts + ["each"]
+                case "token", "statements": ["rows"]
+                case "database": ["rows", "migrations"]
                 case "feed": ["rows", "tables", "snapshot"]
                 default: results + ["params"]
                 }
-            table = try Table(raw, [verb, "error"] + allowed, "step")
+            table = try Table(raw, common + allowed, "step")
             calls = [try Step.call(table.get(verb), table.find("params"), prefix)]
             outcomes = [try Outcome(table, prefix)]
         }
-        device = prefix + "device"
+        self.prefix = prefix
+        migrations = try readMigrations(table)
+        onDatabase = try table.find("on_database") ?? false
+        if verb == "execute_many" {
+            each = try table.list("each").map { try Step.call("", $0, prefix).params }
+        }
         if verb == "feed" { feed = try FeedStep(table, prefix) }
         inTransaction = try table.find("in_transaction")
         error = try table.find("error").map { (raw: Any) in
-            let error = try Table(raw, ["kind", "code"], "error")
-            return (kind: try error.get("kind"), code: try error.get("code"))
+            let error = try Table(raw, ["kind", "code", "maybe_applied"], "error")
+            return try ExpectedError(
+                kind: error.get("kind"), code: error.get("code"),
+                maybeApplied: error.find("maybe_applied") ?? false)
         }
         if let error {
             let kinds = ["Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config"]
@@ -298,6 +345,18 @@ extension Value {
             guard let v = Double(content) else { throw FormatError("not a number: \(whole)") }
             self = .real(v)
         case "t": self = .text(String(repeating: content, count: times))
+        case "d":
+            guard let milliseconds = Double(content) else { throw FormatError("not a time") }
+            self = Date(timeIntervalSince1970: milliseconds / 1000).quorumliteValue
+        case "u":
+            guard let id = UUID(uuidString: content) else { throw FormatError("not a UUID") }
+            self = id.quorumliteValue
+        case "v":
+            let numbers = try content.split(separator: ",").map { text in
+                guard let number = Float(text) else { throw FormatError("not a vector") }
+                return number
+            }
+            self = numbers.quorumliteValue
         case "x" where matches("^([0-9a-f]{2})*$"):
             let digits = Array(content.utf8)
             let bytes = stride(from: 0, to: digits.count, by: 2).map { i in

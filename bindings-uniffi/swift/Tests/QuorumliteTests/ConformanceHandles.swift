@@ -11,6 +11,7 @@ final class Handles {
     private var consumer: Feed?
     private var position: UInt64 = 0
     private var issued: String?
+    private var recording: (AsyncStream<StatementEvent>, AsyncStream<StatementEvent>.Continuation)?
 
     init(_ node: Node) throws {
         self.node = node
@@ -70,6 +71,56 @@ final class Handles {
         return Rows(columns: [], values: rows)
     }
 
+    /// Runs a `database` step.
+    func database(_ step: Step) async throws -> Rows {
+        var rows: [[Value]] = []
+        switch step.calls[0].sql {
+        case "create":
+            let created = try await node.createDatabase(step.database, migrations: step.migrations)
+            rows = [[.text(created.name)]]
+        case "migrate":
+            let (names, report) = AsyncStream.makeStream(of: String.self)
+            let migrated = try await node.migrateDatabases(
+                step.prefix + "db/*", migrations: step.migrations,
+                progress: { report.yield($0.database) })
+            report.finish()
+            rows = [[migrated.quorumliteValue]]
+            for await name in names { rows[0].append(.text(name)) }
+        case "list":
+            rows = try await node.databases().filter { $0.hasPrefix(step.prefix) }.map {
+                [.text($0)]
+            }
+        case "drop":
+            try await node.dropDatabase(step.database)
+        default:
+            throw FormatError("unknown database action \(step.text)")
+        }
+        return Rows(columns: [], values: rows)
+    }
+
+    /// Runs a `statements` step.
+    func statements(_ step: Step) async throws -> Rows {
+        var rows: [[Value]] = []
+        switch step.calls[0].sql {
+        case "record":
+            let (stream, record) = AsyncStream.makeStream(of: StatementEvent.self)
+            node.onStatement { record.yield($0) }
+            recording = (stream, record)
+        case "list":
+            node.onStatement(nil)
+            let (stream, record) = try XCTUnwrap(recording)
+            record.finish()
+            for await event in stream {
+                XCTAssertGreaterThan(event.duration, 0)
+                let code = (event.error as? QuorumliteError)?.code
+                rows.append([.text(event.sql), .text(event.database), code.quorumliteValue])
+            }
+        default:
+            throw FormatError("unknown statements action \(step.text)")
+        }
+        return Rows(columns: [], values: rows)
+    }
+
     /// Runs a `feed` step.
     func feed(_ step: FeedStep) async throws -> Rows {
         var rows: [[Value]] = []
@@ -107,15 +158,17 @@ final class Handles {
     }
 }
 
+extension Row {
+    /// The values, sorted by the names of their columns.
+    var byName: [Value] { zip(columns, values).sorted { $0.0 < $1.0 }.map { $0.1 } }
+}
+
 private func changeRow(_ change: Change) -> [Value] {
     var row: [Value] = [.text(change.op.rawValue), .text(change.table)]
     for rowid in [change.oldRowid, change.newRowid] {
         row.append(rowid.map(Value.integer) ?? Value.null)
     }
-    for case let image? in [change.before, change.after] {
-        let sorted = zip(image.columns, image.values).sorted { $0.0 < $1.0 }
-        row += sorted.map { $0.1 }
-    }
+    for case let image? in [change.before, change.after] { row += image.byName }
     return row
 }
 

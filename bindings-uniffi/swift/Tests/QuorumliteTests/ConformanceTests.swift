@@ -34,7 +34,7 @@ final class ConformanceTests: NodeTestCase {
     }
 
     func testThroughEachNodeOfACluster() async throws {
-        let nodes = try await cluster()
+        let nodes = try await cluster().nodes
         var done = 0
         for (i, c) in try cases().enumerated() {
             for (k, node) in nodes.enumerated() {
@@ -87,7 +87,7 @@ final class ConformanceTests: NodeTestCase {
 
     /// Runs one step on the node or session. Returns the mismatch, or `nil`.
     private func run(
-        _ step: Step, on node: Node, in handles: Handles, consistency: Consistency = .session
+        _ step: Step, on node: Node, in handles: Handles, consistency: Consistency = .automatic
     ) async throws -> String? {
         if let difference = try await call(step, on: node, in: handles, consistency) {
             return difference
@@ -103,26 +103,43 @@ final class ConformanceTests: NodeTestCase {
         let results: [(rows: Rows, affected: Int?, rowid: Int64?)]
         do {
             let call = step.calls.first ?? ""
+            let db = step.onDatabase ? try await node.database(step.database) : node
             switch step.verb {
             case "query":
-                let rows = try await node.query(call.sql, call.params, consistency: consistency)
+                let rows = try await db.query(call.sql, call.params, consistency: consistency)
                 results = [(rows, nil, nil)]
+            case "query_one":
+                let row = try await db.queryOne(call.sql, call.params, consistency: consistency)
+                results = [(Rows(columns: [], values: row.map { [$0.byName] } ?? []), nil, nil)]
+            case "query_value":
+                let value = try await db.queryValue(
+                    call.sql, call.params, as: Value.self, consistency: consistency)
+                results = [(Rows(columns: [], values: [[value ?? Value.null]]), nil, nil)]
+            case "execute_many":
+                let r = try await db.executeMany(call.sql, step.each)
+                results = [(r.rows, r.rowsAffected, r.lastInsertRowid)]
+            case "database":
+                results = [(try await handles.database(step), nil, nil)]
+            case "statements":
+                results = [(try await handles.statements(step), nil, nil)]
             case "execute":
-                let r = try await node.execute(call.sql, call.params)
+                let r = try await db.execute(call.sql, call.params)
                 results = [(r.rows, r.rowsAffected, r.lastInsertRowid)]
             case "session":
                 let r = try await handles.session.execute(call.sql, call.params)
                 results = [(r.rows, nil, nil)]
             case "script":
-                let affected = Int(try await node.executeScript(call.sql).rowsAffected)
+                let affected = Int(try await db.executeScript(call.sql).rowsAffected)
                 results = [(Rows(columns: [], values: []), affected, nil)]
             case "lifecycle":
                 let suspends = call.sql == "suspend"
                 if suspends { try await node.suspend() } else { try await node.resume() }
                 return try node.status().suspended == suspends ? nil : "the status differs"
             case "transaction":
-                let rows = try await node.transaction { tx in
-                    try await self.runActions(step.actions, in: tx)
+                let rows = try await db.transaction { tx in
+                    let rows = try await self.runActions(step.actions, in: tx)
+                    if let outside = step.outside { try await node.execute(outside) }
+                    return rows
                 }
                 results = [(rows, nil, nil)]
             case "watch", "watch_next":
@@ -143,13 +160,16 @@ final class ConformanceTests: NodeTestCase {
                 try await node.outbox.dismiss(id)
                 throw try XCTUnwrap(write.error)
             default:
-                results = try await node.executeBatch(step.calls).map {
+                results = try await db.executeBatch(step.calls).map {
                     ($0.rows, $0.rowsAffected, $0.lastInsertRowid)
                 }
             }
         } catch let error as QuorumliteError {
-            if let expected = step.error, expected == (error.kind, error.code) { return nil }
-            return "failed with \(error), expected \(step.error.map { "\($0)" } ?? "success")"
+            let actual = ExpectedError(
+                kind: error.kind, code: error.code, maybeApplied: error.maybeApplied)
+            if actual == step.error { return nil }
+            let expected = step.error.map { "\($0)" } ?? "success"
+            return "failed with \(actual) (\(error.message)), expected \(expected)"
         }
         if let error = step.error { return "succeeded instead of failing with \(error)" }
         if results.count != step.outcomes.count {

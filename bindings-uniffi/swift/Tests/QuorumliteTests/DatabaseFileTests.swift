@@ -41,7 +41,7 @@ private final class Connection {
 
 final class DatabaseFileTests: NodeTestCase {
     func testWritesGoBothWaysBetweenTheSystemsSQLiteAndAnotherNode() async throws {
-        let nodes = try await cluster()
+        let nodes = try await cluster().nodes
         let db = try Connection(DatabaseFile(nodes[1]))
         try db.run("PRAGMA journal_mode = WAL")
         try db.run("CREATE TABLE t(name)")
@@ -55,6 +55,15 @@ final class DatabaseFileTests: NodeTestCase {
 
         try await nodes[2].execute("INSERT INTO t VALUES ('bob')")
         XCTAssertEqual(try db.run("SELECT name FROM t"), ["ann", "bob"])
+    }
+
+    func testTheFileOfAnotherDatabase() async throws {
+        let node = try await standalone()
+        let ann = try await node.createDatabase("users/ann")
+        try Connection(DatabaseFile(ann)).run("CREATE TABLE note(text)")
+        let tables = "SELECT name FROM sqlite_schema WHERE name = 'note'"
+        let counts = try await [ann.query(tables).count, node.query(tables).count]
+        XCTAssertEqual(counts, [1, 0])
     }
 
     func testTheNodesSQLiteDoesNotReplaceTheSystems() async throws {

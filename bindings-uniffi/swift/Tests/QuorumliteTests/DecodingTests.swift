@@ -70,7 +70,8 @@ final class DecodingTests: NodeTestCase {
         try await check("SELECT 300", Int8.self, "cannot be read as Int8")
         try await check("SELECT -1", UInt.self, "cannot be read as UInt")
         try await check("SELECT '1x'", Decimal.self, "cannot be read as")
-        try await check("SELECT 'yesterday'", Date.self, "cannot be read as Date")
+        try await check("SELECT 'yesterday' day", Date.self, "column day: this text cannot")
+        try await check("SELECT x'000000' v", [Float].self, "column v: this blob cannot")
         try await check("SELECT 1, 2", Int.self, "one column")
         try await check("SELECT '{' home", [String: Place].self, "not the JSON of Place")
     }
@@ -78,7 +79,7 @@ final class DecodingTests: NodeTestCase {
     #if canImport(Darwin) || compiler(<6.2)
         @available(iOS 17, macOS 14, *)
         func testALiveQueryNotifiesObserversOfAnotherNodesWrite() async throws {
-            let nodes = try await cluster(voters: 2)
+            let nodes = try await cluster().nodes
             try await nodes[1].execute("CREATE TABLE places(city)")
             let places = await LiveQuery<Place>()
             let replaced = Task { await places.observe(nodes[1], "SELECT 'Bern' city") }

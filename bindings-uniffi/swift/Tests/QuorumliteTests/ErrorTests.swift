@@ -15,10 +15,17 @@ final class ErrorTests: NodeTestCase {
             XCTAssertEqual(details.sqliteCode, 1)
             XCTAssertNil(details.leader)
             XCTAssertFalse(details.retryable)
+            XCTAssertFalse(details.maybeApplied)
             let error = QuorumliteError.sql(details)
             XCTAssertEqual(error.localizedDescription, details.message)
             XCTAssertEqual("\(error)", "Sql SQLITE_ERROR: \(details.message)")
         }
+    }
+
+    func testAFaultInTheBindingMayHaveBeenApplied() {
+        let error = QuorumliteError(any: POSIXError(.EIO))
+        XCTAssertEqual(error.code, "INTERNAL_BINDING")
+        XCTAssertTrue(error.maybeApplied)
     }
 
     func testErrorKindsOfAHealthyNode() async throws {
@@ -45,23 +52,25 @@ final class ErrorTests: NodeTestCase {
     }
 
     func testWithoutAMajority() async throws {
-        let nodes = try await cluster()
-        try await nodes[0].execute("CREATE TABLE t(a)")
-        _ = try await nodes[1].query("SELECT * FROM t", consistency: .linearizable)
-        try await nodes[0].shutdown()
-        try await nodes[2].shutdown()
+        let cluster = try await cluster()
+        let leader = try await cluster.leader()
+        let follower = await cluster.nodes[(leader + 1) % 3]
+        try await follower.execute("CREATE TABLE t(a)")
+        _ = try await follower.query("SELECT * FROM t", consistency: .linearizable)
+        try await cluster.stop(leader)
+        try await cluster.stop((leader + 2) % 3)
         let error = try await failure(of: {
-            try await nodes[1].execute("INSERT INTO t VALUES (1)", timeout: 1)
+            try await follower.execute("INSERT INTO t VALUES (1)", timeout: 1)
         })
         switch error {
         case QuorumliteError.unavailable, QuorumliteError.timeout: break
         default: XCTFail("\(error)")
         }
         // Local reads still work.
-        let rows = try await nodes[1].query("SELECT * FROM t", consistency: .none)
+        let rows = try await follower.query("SELECT * FROM t", consistency: .none)
         XCTAssertTrue(rows.isEmpty)
         try await assertFails("Unavailable", "STALE") {
-            try await nodes[1].query("SELECT 1", consistency: .none, maxStaleness: 0)
+            try await follower.query("SELECT 1", consistency: .none, maxStaleness: 0)
         }
     }
 }

@@ -17,15 +17,19 @@ let longTimeout: TimeInterval = 600
 class NodeTestCase: XCTestCase {
     private var directories: [URL] = []
     private var nodes: [Node] = []
+    private var clusters: [TestCluster] = []
 
     override func tearDown() async throws {
         for node in nodes {
             try await node.shutdown()
         }
+        for cluster in clusters {
+            try await cluster.close()
+        }
         for directory in directories {
             try? FileManager.default.removeItem(at: directory)
         }
-        (nodes, directories) = ([], [])
+        (nodes, clusters, directories) = ([], [], [])
     }
 
     /// A fresh directory.
@@ -48,20 +52,11 @@ class NodeTestCase: XCTestCase {
         try await open(Config(directory: directory() + "/n", timeout: 30))
     }
 
-    /// Nodes of one cluster in this process, n1 being the first.
-    func cluster(voters: Int = 3, learners: Int = 0) async throws -> [Node] {
-        let dir = try directory()
-        let addresses = try freeAddresses(voters + learners)
-        var members: [Node] = []
-        for (i, listen) in addresses.enumerated() {
-            members.append(
-                try await open(
-                    Config(
-                        directory: "\(dir)/n\(i + 1)", nodeId: "n\(i + 1)", listen: listen,
-                        join: i == 0 ? [] : [addresses[0]], secret: "of the tests",
-                        role: i < voters ? .voter : .learner, timeout: 30)))
-        }
-        return members
+    /// Starts a cluster of three nodes that is closed with the test.
+    func cluster() async throws -> TestCluster {
+        let cluster = try await TestCluster.start { $0.timeout = 30 }
+        clusters.append(cluster)
+        return cluster
     }
 }
 

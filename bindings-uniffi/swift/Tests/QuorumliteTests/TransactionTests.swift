@@ -69,7 +69,7 @@ final class TransactionTests: NodeTestCase {
     }
 
     func testConcurrentIncrementsAreNotLost() async throws {
-        let nodes = try await cluster()
+        let nodes = try await cluster().nodes
         try await createCounter(nodes[0])
         for node in nodes {
             _ = try await node.query("SELECT 1", consistency: .linearizable)
@@ -79,7 +79,7 @@ final class TransactionTests: NodeTestCase {
                 var seen: [Int] = []
                 for _ in 0..<5 {
                     seen.append(
-                        try await nodes[i % 3].transaction(retries: 100) { tx in
+                        try await nodes[i % 3].transaction(retries: 100, mode: .optimistic) { tx in
                             try await add(tx)
                         })
                 }
@@ -97,7 +97,7 @@ final class TransactionTests: NodeTestCase {
         let node = try await standalone()
         try await createCounter(node)
         var runs = 0
-        let seen = try await node.transaction { tx in
+        let seen = try await node.transaction(mode: .optimistic) { tx in
             let n = try await add(tx)
             runs += 1
             if runs == 1 { try await node.execute("UPDATE t SET v = 10 WHERE id = 1") }
@@ -105,13 +105,62 @@ final class TransactionTests: NodeTestCase {
         }
         XCTAssertEqual([runs, seen], [2, 10])
         try await assertFails("Conflict", "CONFLICT") {
-            try await node.transaction(retries: 0) { tx in
+            try await node.transaction(retries: 0, mode: .optimistic) { tx in
                 try await add(tx)
                 try await node.execute("UPDATE t SET v = 20 WHERE id = 1")
             }
         }
         let left = try await value(node)
         XCTAssertEqual(left, 20)
+    }
+
+    func testManyRowsOneRowAndOneValue() async throws {
+        struct Item: Decodable, Equatable { let v: String }
+        let node = try await standalone()
+        try await createCounter(node)
+        try await node.transaction { tx in
+            let added = try await tx.executeMany("INSERT INTO t(v) VALUES (?)", [["a"], ["b"]])
+            XCTAssertEqual(added.rowsAffected, 2)
+            let select = "SELECT v, id FROM t WHERE id > ? ORDER BY id"
+            let items = try await tx.query(select, [1], as: Item.self)
+            XCTAssertEqual(items, [Item(v: "a"), Item(v: "b")])
+            let item = try await tx.queryOne(select, [1], as: Item.self)
+            XCTAssertEqual(item, Item(v: "a"))
+            let row = try await tx.queryOne(select, [2])
+            XCTAssertEqual(row?.values, ["b", 3])
+            let value: String? = try await tx.queryValue(select, [2])
+            XCTAssertEqual(value, "b")
+            let missing = try await tx.queryOne(select, [3])
+            XCTAssertNil(missing)
+        }
+    }
+
+    func testNoWriteWaitsForAnEnclosingTransaction() async throws {
+        let node = try await standalone()
+        try await createCounter(node)
+        let other = try await node.createDatabase("other")
+        let (sql, file) = ("DELETE FROM t", try directory() + "/none")
+        let writes: [@Sendable () async throws -> Void] = [
+            { try await node.execute(sql) },
+            { try await node.executeBatch([Statement(sql)]) },
+            { try await node.executeMany(sql, [[]]) },
+            { try await node.executeScript(sql) },
+            { try await node.executeScriptFile(file) },
+            { try await node.load(file) },
+            { try await node.load(from: { nil }) },
+            { try await node.migrate([Migration(9, "empty", sql: sql)]) },
+            { try await node.transaction { _ in } },
+            { try await other.transaction { _ in _ = try await node.execute(sql) } },
+        ]
+        let body: @Sendable (Transaction) async throws -> Void = { tx in
+            try await add(tx)
+            for write in writes { try await assertFails("Config", "CONFIG_DEADLOCK", write) }
+            try await node.transaction(readOnly: true) { _ = try await $0.query("SELECT v FROM t") }
+        }
+        try await node.transaction(body)
+        try await node.migrate([Migration(1, "add", body)])
+        let left = try await value(node)
+        XCTAssertEqual(left, 2)
     }
 
     func testAnErrorRollsBackAndIsRethrown() async throws {

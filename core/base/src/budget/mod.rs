@@ -13,10 +13,12 @@
 
 mod holders;
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::Duration;
+use std::thread::ThreadId;
+use std::time::{Duration, Instant};
 
 pub use self::holders::{Holder, IDLE_TIME, Usage, register, register_expiring};
 use crate::env;
@@ -24,7 +26,7 @@ use crate::error::Result;
 use crate::host::disk::{Cause, too_many_files};
 use crate::host::per_process::PerProcess;
 use crate::host::{descriptors, fork};
-use crate::sync::Mutex;
+use crate::sync::{Condvar, Mutex};
 
 /// A higher limit counts as this one, because each database also needs memory mappings.
 const MAX_LIMIT: usize = 1 << 17;
@@ -35,27 +37,33 @@ const MARGIN: usize = 24;
 const NODE_DESCRIPTORS: usize = 48;
 /// The databases get at least this many, however many the sockets and logs take.
 const MIN_ROOM: usize = 32;
-/// A reservation that has waited this long may exceed the budget by a quarter of the limit. Its own
-/// thread may be the one that has all those transactions open.
+/// A reservation that has been the next one for this long may exceed the budget by a quarter of the
+/// limit. Its own thread may be the one that has all those transactions open.
 const STALL_TIME: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The number of [`Counted`] values. A forked child inherits the descriptors along with it.
-static OPEN: AtomicUsize = AtomicUsize::new(0);
-static RESERVATIONS: PerProcess<Reservations> = PerProcess::new();
+/// A forked child cannot close the descriptors that it has inherited, so they are not in its budget.
+static STATE: PerProcess<State> = PerProcess::new();
 
 #[derive(Default)]
-struct Reservations {
-    descriptors: AtomicUsize,
-    /// Held by the thread that gets the next reservation.
-    next: Mutex<()>,
+struct State {
+    /// The number of [`Counted`] values.
+    open: AtomicUsize,
+    /// The descriptors of all [`Reservation`]s.
+    reserved: AtomicUsize,
+    /// The threads that wait for a reservation, in their order.
+    waiters: Mutex<VecDeque<ThreadId>>,
+    waiter_left: Condvar,
 }
 
 /// Counts one descriptor of a database, until it is dropped.
-pub struct Counted(());
+pub struct Counted(&'static State);
 
 /// Keeps other threads from counting on some descriptors, until it is dropped.
-pub struct Reservation(usize);
+pub struct Reservation {
+    state: &'static State,
+    count: usize,
+}
 
 /// The process's limit on descriptors, which the application may change at any time.
 pub fn limit() -> usize {
@@ -74,13 +82,13 @@ pub fn share(percent: usize) -> usize {
 /// How many descriptors the databases may have now.
 fn room() -> usize {
     let limit = limit();
-    let others = fork::open_descriptors().saturating_sub(OPEN.load(SeqCst));
+    let others = fork::open_descriptors().saturating_sub(open_now());
     (limit / 2).saturating_sub(others + MARGIN).max(limit / 8).max(MIN_ROOM)
 }
 
 /// Whether `count` more descriptors fit without closing any.
 pub fn has_room(count: usize) -> bool {
-    OPEN.load(SeqCst) + count <= room()
+    open_now() + count <= room()
 }
 
 /// Closes idle holders until `count` more descriptors fit, and returns whether they do. Blocks.
@@ -107,8 +115,9 @@ pub fn open<T>(open: impl Fn() -> io::Result<T>) -> io::Result<(T, Counted)> {
         });
     }
     let opened = opened?;
-    OPEN.fetch_add(1, SeqCst);
-    Ok((opened, Counted(())))
+    let state = STATE.get();
+    state.open.fetch_add(1, SeqCst);
+    Ok((opened, Counted(state)))
 }
 
 fn lacks_descriptors<T>(opened: &io::Result<T>) -> bool {
@@ -121,31 +130,54 @@ fn lacks_descriptors<T>(opened: &io::Result<T>) -> bool {
 /// `OUT_OF_RESOURCES` after `timeout`.
 pub fn reserve(count: usize, timeout: Duration) -> Result<Reservation> {
     let deadline = env::now() + timeout.min(env::FOREVER);
-    let reservations = RESERVATIONS.get();
-    let _next = reservations.next.lock();
-    let stalled_at = deadline.min(env::now() + STALL_TIME);
+    let state = STATE.get();
+    let me = std::thread::current().id();
+    let mut waiters = state.waiters.lock();
+    waiters.push_back(me);
+    let is_behind = |waiters: &mut VecDeque<ThreadId>| waiters.front() != Some(&me);
+    let has_timed_out = state.waiter_left.wait_while_for(&mut waiters, is_behind, timeout);
+    let fits = !has_timed_out && waiters.unlocked(|| wait_for_room(count, deadline));
+    let reservation = fits.then(|| Reservation::new(state, count));
+    waiters.retain(|waiter| *waiter != me);
+    state.waiter_left.notify_all();
+    reservation.ok_or_else(|| too_many_files("too many databases have an open transaction"))
+}
+
+/// Returns false if `count` descriptors do not fit beside the reserved ones by the `deadline`.
+fn wait_for_room(count: usize, deadline: Instant) -> bool {
+    let stalled_at = env::now() + STALL_TIME;
     loop {
-        let needed = reservations.descriptors.load(SeqCst) + count;
-        let may_exceed = || OPEN.load(SeqCst) + needed <= room() + limit() / 4;
+        let needed = STATE.get().reserved.load(SeqCst) + count;
+        let may_exceed = || open_now() + needed <= room() + limit() / 4;
         if make_room(needed) || (env::now() >= stalled_at && may_exceed()) {
-            reservations.descriptors.fetch_add(count, SeqCst);
-            return Ok(Reservation(count));
+            return true;
         }
         if env::now() >= deadline {
-            return Err(too_many_files("too many databases have an open transaction"));
+            return false;
         }
         env::block_for(POLL_INTERVAL);
     }
 }
 
+fn open_now() -> usize {
+    STATE.get().open.load(SeqCst)
+}
+
 impl Drop for Counted {
     fn drop(&mut self) {
-        OPEN.fetch_sub(1, SeqCst);
+        self.0.open.fetch_sub(1, SeqCst);
+    }
+}
+
+impl Reservation {
+    fn new(state: &'static State, count: usize) -> Reservation {
+        state.reserved.fetch_add(count, SeqCst);
+        Reservation { state, count }
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        RESERVATIONS.get().descriptors.fetch_sub(self.0, SeqCst);
+        self.state.reserved.fetch_sub(self.count, SeqCst);
     }
 }

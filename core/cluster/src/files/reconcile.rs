@@ -196,6 +196,8 @@ impl Reconciler {
     }
 
     fn plan_blocking(&self, opened: &str, access: Option<Access>) -> Result<Option<Step>> {
+        // Without the writer that `inspect` opens, `examine` takes a damaged file for a foreign one.
+        let _pin = self.context.store.replicas().pin(opened);
         let mut found = self.context.store.inspect(opened);
         if let Ok(Found::New) = found {
             self.context.store.repair().drop_leftover(opened)?;
@@ -205,6 +207,7 @@ impl Reconciler {
             return Ok(None);
         }
         let name = self.first_to_rename(opened);
+        let _other_pin = self.context.store.replicas().pin(&name);
         if name != opened {
             found = self.context.store.inspect(&name);
         }

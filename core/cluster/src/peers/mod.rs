@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::role::Role;
 use quorumlite_base::status::VERSION;
 use quorumlite_base::sync::Mutex;
@@ -116,6 +116,11 @@ impl Peers {
         }
         let answers = self.health.lock();
         answers.values().flatten().map(|answer| answer.round_trip).max().unwrap_or_default()
+    }
+
+    /// See [`Replica::missing_majority`].
+    pub(crate) fn missing_majority(&self) -> Option<Error> {
+        self.replica.missing_majority(self.longest_round_trip())
     }
 
     /// Pings all other members and stores their responses.

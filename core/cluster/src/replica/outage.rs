@@ -45,8 +45,10 @@ impl Replica {
 
     /// The error for a wait that has timed out, if a member has missed the heartbeats that show a
     /// majority. The leader may still count as one.
-    pub(crate) fn missing_majority(&self) -> Option<Error> {
-        let limit = self.consensus.timing().heartbeat_timeout();
+    ///
+    /// On a healthy link, the last answer can be up to twice the `round_trip` old.
+    pub(crate) fn missing_majority(&self, round_trip: Duration) -> Option<Error> {
+        let limit = self.consensus.timing().heartbeat_timeout() + 2 * round_trip;
         let is_silent = self.consensus.leadership.since_majority().is_some_and(|age| age >= limit);
         let is_missing = !self.is_dial_out() && (is_silent || !self.is_connected());
         is_missing.then(|| self.no_leader())

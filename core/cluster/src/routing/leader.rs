@@ -175,7 +175,7 @@ impl Router {
             // An attempt without time would only replace the cause with a timeout.
             if env::now() >= deadline {
                 if *has_unknown_attempt {
-                    let cause = self.replica.missing_majority().unwrap_or(last_error);
+                    let cause = self.peers.missing_majority().unwrap_or(last_error);
                     return Err(maybe_applied(cause.message()));
                 }
                 return Err(last_error);

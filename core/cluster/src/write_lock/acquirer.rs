@@ -110,7 +110,7 @@ impl Acquirer {
             let message = "database is locked: a transaction held its write lock until the \
                            timeout. Try again later";
             let busy = Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message);
-            return Err(self.replica.missing_majority().unwrap_or(busy));
+            return Err(self.peers.missing_majority().unwrap_or(busy));
         };
         if let Some(predecessor) = self.grant(&ticket, deadline).await?.predecessor {
             _ = predecessor.wait().await;
@@ -161,7 +161,7 @@ impl Acquirer {
         if !self.replica.is_connected() {
             return Err(self.replica.no_leader());
         }
-        if let Some(outage) = self.replica.missing_majority() {
+        if let Some(outage) = self.peers.missing_majority() {
             return Err(outage);
         }
         let missed = self.locks.delays.lock().missed_index;

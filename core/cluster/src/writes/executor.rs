@@ -32,6 +32,9 @@ use crate::routing::leader::is_transient;
 /// The capacity of one database's queue, in units of [`UNIT`] bytes. A write takes at least one.
 const CAPACITY: usize = 64 << 10;
 const UNIT: usize = 1 << 10;
+/// How long a write counts towards the single writes' share of the descriptors. A slower one may be
+/// waiting for its database's write lock, and must not hold up the other databases.
+const SHARE_TIME: Duration = Duration::from_secs(1);
 /// How often a busy queue is checked for a stuck write, and for the device that uses its lock.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 /// How long closing waits for the threads, which may be stuck.
@@ -87,7 +90,7 @@ impl Executor {
     fn blame_outage(&self, error: Error) -> Error {
         let has_waited = matches!(error.code(), ErrorCode::SQLITE_BUSY | ErrorCode::Timeout);
         if has_waited && error.effect() == Effect::None {
-            return self.replica.missing_majority().unwrap_or(error);
+            return self.peers.missing_majority().unwrap_or(error);
         }
         error
     }
@@ -206,7 +209,7 @@ impl Executor {
             return Ok(Answer { failure: Some(error), ..Answer::default() });
         }
         let admission = self.databases.reads.pool.admit_single_writes(database, deadline);
-        let _descriptors = match admission.await {
+        let descriptors = match admission.await {
             Ok(descriptors) => descriptors,
             Err(error) => return Ok(Answer { failure: Some(error), ..Answer::default() }),
         };
@@ -216,7 +219,13 @@ impl Executor {
         let permit = permit.map_err(|_| Error::closed())?;
         let (reply, mut answer) = oneshot::channel();
         let queue = self.push(database, Job::new(writes, deadline, reply, permit))?;
-        let answered = match env::timeout_at(deadline, &mut answer).await {
+        let share_ends = deadline.min(env::now() + SHARE_TIME);
+        let mut answered = env::timeout_at(share_ends, &mut answer).await;
+        drop(descriptors);
+        if answered.is_err() {
+            answered = env::timeout_at(deadline, &mut answer).await;
+        }
+        let answered = match answered {
             Ok(answered) => answered,
             // The caller may have less time left than the watch needs.
             Err(_) => {

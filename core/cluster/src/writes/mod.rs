@@ -70,6 +70,7 @@ impl From<Arc<[Statement]>> for Write {
 
 pub struct Writes {
     replica: Arc<Replica>,
+    peers: Arc<Peers>,
     databases: Arc<Databases>,
     acknowledger: Arc<Acknowledger>,
     pub(crate) executor: Arc<Executor>,
@@ -88,7 +89,8 @@ impl Writes {
         let databases = databases.clone();
         let executor = Executor::new(&replica, peers, &databases);
         let acknowledger = acknowledger.clone();
-        Arc::new(Writes { replica, databases, acknowledger, executor, request_ids })
+        let peers = peers.clone();
+        Arc::new(Writes { replica, peers, databases, acknowledger, executor, request_ids })
     }
 
     /// Executes a write on `database` exactly once; with a key, also if another client has begun
@@ -259,7 +261,7 @@ impl Writes {
                 Some(Ok(Err(error))) if !*unknown && !is_transient(&error) => return Err(error),
                 Some(Ok(Err(_))) => {}
                 Some(Err(_)) => {
-                    let cause = self.replica.missing_majority();
+                    let cause = self.peers.missing_majority();
                     let reason = cause.as_ref().map(Error::message);
                     return Err(maybe_applied(reason.unwrap_or("it was not committed in time")));
                 }

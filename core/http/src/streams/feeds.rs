@@ -104,10 +104,13 @@ pub async fn ack_feed(
 /// `POST /api/webhooks/{name}/resume`.
 pub async fn resume_webhook(
     State(state): State<AppState>,
+    Extension(caller): Extension<Caller>,
     PathParameter(name): PathParameter,
     flags: Flags,
 ) -> Result<(), ApiError> {
-    Ok(databases::choose(&state, &flags).await?.resume_feed(&name).await?)
+    let node = databases::choose(&state, &flags).await?;
+    check_access(&caller, &node, &name, &flags).await?;
+    Ok(node.resume_feed(&name).await?)
 }
 
 /// The feed `name` of `database`, on the local replica.

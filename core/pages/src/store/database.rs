@@ -74,12 +74,15 @@ pub(super) struct Pause {
     pub(super) next_bytes: u64,
 }
 
-/// Keeps a database from being closed as idle. Until it is [unpinned](User::unpin), the budget does
-/// not take the writer either, without which no reader can be opened.
+/// Keeps a database from being closed as idle. It also has a [`Pin`] until it is
+/// [unpinned](User::unpin), because no reader can be opened without the writer.
 pub struct User {
     database: Arc<Database>,
-    is_pinning: bool,
+    pin: Option<Pin>,
 }
+
+/// Keeps the budget from closing a database's writer.
+pub struct Pin(Arc<Database>);
 
 impl Database {
     pub(super) fn new(name: &str) -> Database {
@@ -131,7 +134,9 @@ impl Holder for Database {
             return;
         }
         // Files that another program has removed stay open until they are inspected.
-        let Some(writer) = file.writer.take_if(|writer| writer.is_in_place()) else { return };
+        // And only this writer still knows the frames behind the damage in a WAL.
+        let can_reopen = |writer: &Writer| writer.is_in_place() && !writer.has_damaged_wal();
+        let Some(writer) = file.writer.take_if(|writer| can_reopen(writer)) else { return };
         let is_closed = !self.has_users() && writer.is_sealed() && writer.close().unwrap_or(false);
         file.is_evicted = !is_closed;
     }
@@ -157,8 +162,7 @@ impl FileState {
 impl User {
     pub(super) fn new(database: Arc<Database>) -> User {
         database.users.fetch_add(1, SeqCst);
-        database.pins.fetch_add(1, SeqCst);
-        User { database, is_pinning: true }
+        User { pin: Some(Pin::new(database.clone())), database }
     }
 
     /// The name of the database.
@@ -168,9 +172,7 @@ impl User {
 
     /// Says that the user has opened its reader, and can do without the writer.
     pub fn unpin(&mut self) {
-        if std::mem::take(&mut self.is_pinning) {
-            self.database.pins.fetch_sub(1, SeqCst);
-        }
+        self.pin = None;
     }
 
     /// Drops this, and returns the name of the database if that has no user now.
@@ -183,7 +185,19 @@ impl User {
 
 impl Drop for User {
     fn drop(&mut self) {
-        self.unpin();
         self.database.users.fetch_sub(1, SeqCst);
+    }
+}
+
+impl Pin {
+    pub(super) fn new(database: Arc<Database>) -> Pin {
+        database.pins.fetch_add(1, SeqCst);
+        Pin(database)
+    }
+}
+
+impl Drop for Pin {
+    fn drop(&mut self) {
+        self.0.pins.fetch_sub(1, SeqCst);
     }
 }

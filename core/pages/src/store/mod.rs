@@ -58,7 +58,7 @@ use quorumlite_base::error::{Error, Result};
 pub use self::backup::Restoration;
 use self::catalog::Catalog;
 pub use self::check::{check_file, file_index, find_unlogged_file, sync_file};
-pub use self::database::User;
+pub use self::database::{Pin, User};
 use self::entries::Entries;
 pub use self::entries::{Entry, ReadEntry};
 pub use self::external::{Adoption, Difference, Examined, Finding, Repair, Watcher};

@@ -174,6 +174,10 @@ impl Writer {
         self.check_paths().is_ok()
     }
 
+    pub(crate) fn has_damaged_wal(&self) -> bool {
+        self.has_damaged_wal
+    }
+
     /// The database file as this writer has left it, unless a checkpoint has failed.
     pub(crate) fn stamp(&self) -> Option<Stamp> {
         self.stamp

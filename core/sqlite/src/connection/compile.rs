@@ -198,7 +198,8 @@ fn row_key(
     change: &LimitedChange<'_>,
 ) -> rusqlite::Result<Option<String>> {
     let Some((schema, table)) = change.table() else { return Ok(None) };
-    let mut list = sqlite.prepare_cached("SELECT name, pk > 0 FROM pragma_table_xinfo(?, ?)")?;
+    let sql = "SELECT name, pk > 0 FROM pragma_table_xinfo(?, ?) ORDER BY pk";
+    let mut list = sqlite.prepare_cached(sql)?;
     let columns = list.query_map((table, schema), |row| Ok((row.get(0)?, row.get(1)?)))?;
     let columns: Vec<(String, bool)> = columns.collect::<rusqlite::Result<_>>()?;
 

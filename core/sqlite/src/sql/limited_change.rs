@@ -25,7 +25,7 @@ impl<'a> LimitedChange<'a> {
         if !begins_with(sql, &["DELETE", "UPDATE", "WITH"]) {
             return None;
         }
-        let outer = outer_tokens(sql);
+        let outer = outer_tokens(sql)?;
         let find = |words: &[&str]| outer.iter().position(|token| is_one_of(token, words));
         let end = find(&[";"]).unwrap_or(outer.len());
         let offset = |at: usize| outer.get(at).map_or(sql.len(), |token| offset_in(sql, token));
@@ -57,7 +57,11 @@ impl<'a> LimitedChange<'a> {
         let (_, table) = change.table()?;
         let is_shadowed =
             outer[..verb].iter().any(|name| unquote(name).eq_ignore_ascii_case(&table));
-        (!has_join && !has_index && !is_shadowed).then_some(change)
+        // The subquery would accept these clauses, although the statement does not.
+        let is_for_query =
+            |token: &&str| is_one_of(token, &["SELECT", "VALUES", "GROUP", "HAVING"]);
+        let has_query_clause = outer.get(verb..end)?.iter().any(is_for_query);
+        (!has_join && !has_index && !is_shadowed && !has_query_clause).then_some(change)
     }
 
     /// The schema, if it is given, and the name of the table.
@@ -98,14 +102,22 @@ impl<'a> LimitedChange<'a> {
     }
 }
 
-/// The tokens outside all parentheses.
-fn outer_tokens(sql: &str) -> Vec<&str> {
-    let mut depth = 0_isize;
-    let is_outer = |token: &&str| {
-        depth += isize::from(*token == "(") - isize::from(*token == ")");
-        depth == 0
-    };
-    tokens(sql).filter(is_outer).collect()
+/// The tokens outside all parentheses. `None` if one closes that was not opened, because it would
+/// close the subquery.
+fn outer_tokens(sql: &str) -> Option<Vec<&str>> {
+    let mut depth = 0_usize;
+    let mut outer = Vec::new();
+    for token in tokens(sql) {
+        match token {
+            "(" => depth += 1,
+            ")" => depth = depth.checked_sub(1)?,
+            _ => {}
+        }
+        if depth == 0 {
+            outer.push(token);
+        }
+    }
+    Some(outer)
 }
 
 /// The text from each parameter of `sql` to its end.

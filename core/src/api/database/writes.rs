@@ -208,7 +208,10 @@ impl Database {
         writes: Vec<(Statement, Option<String>)>,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<Vec<Result<ExecuteResult>>>> + Send {
-        boxed(bulk::execute_each(&self.backend, writes, timeout))
+        boxed(async move {
+            check_enclosing(&self.backend)?;
+            bulk::execute_each(&self.backend, writes, timeout).await
+        })
     }
 
     /// Queues a write without waiting for its result. [`QueuedWrite::wait`] returns the result, and

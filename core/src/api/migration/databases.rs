@@ -12,6 +12,7 @@ use super::history::MigrationReport;
 use super::run::{MigrateOptions, run_migration};
 use super::text::Statements;
 use crate::api::bulk;
+use crate::api::transaction::check_enclosing;
 use crate::{Database, Node, Transaction};
 
 /// How many databases are migrated at once. Their commits share the syncs of the log.
@@ -123,6 +124,8 @@ pub(super) async fn migrate_matching(
     let all = migrations.load().await?;
     node.backend.catch_up_at(Some(Consistency::Linearizable)).await?;
     let names = node.select_databases(pattern).await?;
+    // The tasks below cannot see the caller's transactions.
+    names.iter().try_for_each(|name| check_enclosing(&node.sibling(name).backend))?;
     let mut tally = Tally::default();
     tally.progress.total = names.len() as u32;
     // Each is a task, because a slow caller must not keep a write lock waiting.

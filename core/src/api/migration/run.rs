@@ -138,8 +138,12 @@ impl Run {
         loop {
             // Read it every time: after a lost lock, another migrator may have made progress.
             // This also brings the local replica up to date.
-            let newest =
-                ReadOptions { consistency: Some(Consistency::Linearizable), ..self.read_options() };
+            let newest = ReadOptions {
+                consistency: Some(Consistency::Linearizable),
+                // A node lags for as long as it takes to apply a migration.
+                timeout: Some(self.timeout),
+                ..ReadOptions::default()
+            };
             let mut report =
                 History::read(&self.database.backend, newest).await?.compare(&self.all)?;
             let is_next =
@@ -192,13 +196,6 @@ impl Run {
 
     fn was_dry_run(&self, migration: &Migration) -> bool {
         self.dry_run && self.done.contains(&migration.version)
-    }
-
-    fn read_options(&self) -> ReadOptions {
-        // A node lags for as long as it takes to apply a migration.
-        let timeout = Some(self.timeout);
-        let consistency = Some(Consistency::Session);
-        ReadOptions { timeout, consistency, ..ReadOptions::default() }
     }
 
     async fn take_lock(&mut self) -> Result<()> {

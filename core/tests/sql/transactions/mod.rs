@@ -133,10 +133,7 @@ async fn an_error_of_a_statement_leaves_the_transaction_as_it_was() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_snapshot_fails_statements_but_not_the_commit() {
     let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
-    let options = TransactionOptions {
-        idle_timeout: Duration::from_millis(50),
-        ..TransactionOptions::default()
-    };
+    let options = TransactionOptions { idle_timeout: Duration::from_millis(50), ..optimistic() };
     let transaction = node.begin(options).unwrap();
     // There is no time limit before the first statement.
     tokio::time::sleep(Duration::from_millis(200)).await;

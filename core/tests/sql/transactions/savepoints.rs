@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorumlite::TransactionOptions;
 
 use super::{begin, standalone, write};
-use crate::support::integer;
+use crate::support::{integer, optimistic};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_block_is_released_or_rolled_back_atomically() {
@@ -45,7 +45,7 @@ async fn a_failed_rollback_prevents_the_commit() {
     let (_dir, node) = standalone(&["CREATE TABLE t(a)"]).await;
     for block in [false, true] {
         let idle_timeout = Duration::from_millis(50);
-        let options = TransactionOptions { idle_timeout, ..TransactionOptions::default() };
+        let options = TransactionOptions { idle_timeout, ..optimistic() };
         let transaction = node.begin(options).unwrap();
         let number = if block {
             transaction.begin_savepoint().await.unwrap()

@@ -141,15 +141,18 @@ impl Connection {
             }
             Ok(())
         };
+        // See `grace_time` for the fence.
+        let interruption = self.interruption.as_ref().filter(|_| self.options.fence.is_none());
+        let timeout = self.options.timeout;
         let send_chunk = |chunk| {
             let commit = new_commit(chunk, self.options, Attachment::default());
-            self.client.call(Call::Commit(commit), self.options.timeout).map(drop)
+            self.client.call_unless(Call::Commit(commit), timeout, interruption).map(drop)
         };
         let old = keeps_file.then_some(&mut self.snapshot as &mut dyn Pages);
         let encoder = ChangeEncoder { database: &self.name, base, shape };
         let change = encoder.encode(old, numbers.iter().copied(), read_shared, send_chunk)?;
         if change.chunks > 0 {
-            self.call(Call::AwaitChunks(Empty {}))?;
+            self.client.call_unless(Call::AwaitChunks(Empty {}), timeout, interruption)?;
         }
         Ok(change)
     }

@@ -204,6 +204,10 @@ impl DatabaseFile {
     /// Returns whether SQLite must drop its cache.
     fn begin_read(&mut self, prediction: Prediction) -> Status<bool> {
         let begun = self.connection.begin_read(&prediction);
+        if begun.is_err() {
+            // SQLite does not end a read that has not begun.
+            self.connection.become_idle();
+        }
         let is_stale = self.check(begun, ffi::SQLITE_IOERR_RDLOCK)?;
         if is_stale {
             // By two, because a failed commit has incremented the counter in SQLite's cache.

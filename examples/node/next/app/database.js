@@ -5,7 +5,6 @@ async function connect() {
     listen: process.env.DB_LISTEN,
     peers: process.env.DB_PEERS?.split(","),
     secret: process.env.DB_SECRET,
-    timeoutMs: 60_000,
   });
   await node.execute("CREATE TABLE IF NOT EXISTS note(id INTEGER PRIMARY KEY, text TEXT NOT NULL)");
   return node;

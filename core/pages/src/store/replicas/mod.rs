@@ -20,7 +20,7 @@ use quorumlite_base::sync::Mutex;
 
 pub(super) use self::loan::Loan;
 use super::catalog::Catalog;
-use super::database::{Database, FileState, User};
+use super::database::{Database, FileState, Pin, User};
 use super::disk::stamp_at;
 use super::entries::Entries;
 use super::errors::unavailable;
@@ -36,8 +36,9 @@ use crate::proto::{Opened, State};
 use crate::reader::Reader;
 use crate::writer::Writer;
 
-/// How long a snapshot waits for descriptors.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a snapshot waits for descriptors before it exceeds the budget. A commit may need it, and
+/// the transactions that use up the budget end only with their commits.
+const SNAPSHOT_PATIENCE: Duration = Duration::from_millis(250);
 
 /// The files of the databases on this node. It knows which are open, and which have a problem.
 pub struct Replicas {
@@ -89,6 +90,11 @@ impl Replicas {
     /// Keeps the files of `name` open once they are. This does not block.
     pub fn add_user(&self, name: &str) -> User {
         User::new(self.catalog.database(name))
+    }
+
+    /// Keeps the writer of `name` from the budget, without counting as a user. This does not block.
+    pub fn pin(&self, name: &str) -> Pin {
+        Pin::new(self.catalog.database(name))
     }
 
     /// Opens the database `name` for its users, and checks that its files are still ours.
@@ -168,8 +174,8 @@ impl Replicas {
         if !self.catalog.state(name).exists() {
             return Ok(None);
         }
-        let reserve = || budget::reserve(2 * DATABASE_DESCRIPTORS, SNAPSHOT_TIMEOUT);
-        let _reservation = self.places.is_private(name).then(reserve).transpose()?;
+        let reserve = || budget::reserve(2 * DATABASE_DESCRIPTORS, SNAPSHOT_PATIENCE).ok();
+        let _reservation = self.places.is_private(name).then(reserve);
         let _user = self.add_user(name);
         let id = match self.inspect(name)? {
             Found::Ready(opened) if opened.id != 0 => opened.id,

@@ -4,9 +4,14 @@
 
 import io.quorumlite.Quorumlite
 import io.quorumlite.Statement
+import io.quorumlite.decode
 import kotlin.io.path.ExperimentalPathApi
 import kotlin.io.path.createTempDirectory
 import kotlin.io.path.deleteRecursively
+import kotlinx.serialization.Serializable
+
+@Serializable
+data class Person(val id: Long, val name: String, val balance: Long)
 
 @OptIn(ExperimentalPathApi::class)
 suspend fun main() {
@@ -29,8 +34,8 @@ suspend fun main() {
             )
         )
 
-        for ((id, name, balance) in node.query("SELECT * FROM person ORDER BY id")) {
-            println("$id $name $balance")
+        for (person in node.query("SELECT * FROM person ORDER BY id").decode<Person>()) {
+            println("${person.id} ${person.name} ${person.balance}")
         }
     }
     dir.deleteRecursively()

@@ -1,7 +1,7 @@
 import Foundation
 import Quorumlite
 
-public struct Todo: Identifiable, Equatable, Sendable {
+public struct Todo: Decodable, Identifiable, Equatable, Sendable {
     public let id: Int
     public let text: String
     public let done: Bool
@@ -27,9 +27,7 @@ public struct TodoStore: Sendable {
 
     /// The list, now and after each change on any device.
     public var todos: AsyncThrowingMapSequence<Watch, [Todo]> {
-        node.watch("SELECT id, text, done FROM todo ORDER BY id").map { rows in
-            try rows.map { try Todo(id: $0.get("id"), text: $0.get("text"), done: $0.get("done")) }
-        }
+        node.watch("SELECT id, text, done FROM todo ORDER BY id").map { try $0.decode() }
     }
 
     public var syncState: AsyncStream<SyncState> {

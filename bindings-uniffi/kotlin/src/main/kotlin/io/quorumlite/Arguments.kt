@@ -4,6 +4,11 @@ package io.quorumlite
 
 import io.quorumlite.ffi.Params
 import io.quorumlite.ffi.Value
+import java.time.Instant
+import java.time.LocalDate
+import java.time.OffsetDateTime
+import java.time.ZonedDateTime
+import java.util.UUID
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.days
 import kotlin.time.DurationUnit
@@ -70,27 +75,32 @@ internal fun value(v: Any?, location: () -> String): Value =
             }
             Value.Integer(v.toLong())
         }
+        is Instant -> Value.Text(storedTime(v, location))
+        is OffsetDateTime -> Value.Text(storedTime(v.toInstant(), location))
+        is ZonedDateTime -> Value.Text(storedTime(v.toInstant(), location))
+        is LocalDate -> Value.Text(storedDate(v, location))
+        is UUID -> Value.Text(v.toString())
+        is FloatArray -> Value.Blob(storedVector(v))
         else ->
             throw IllegalArgumentException(
                 "${location()}: a value of this class cannot be stored: ${v.javaClass.name}; convert it to " +
-                    "null, a Boolean, integer, Double, String or ByteArray first (for example " +
-                    "instant.toString())"
+                    "null, a Boolean, integer, Double, String, ByteArray, Instant, LocalDate, UUID or FloatArray first"
             )
     }
 
 private fun params(s: Statement, location: String): Params =
-    if (s.named != null) {
-        val values = LinkedHashMap<String, Value>()
-        for ((name, v) in s.named) {
-            // Type erasure allows keys of any type.
-            require(name is String) { "${location}the name of a parameter must be a String, not $name" }
-            text(name, "${location}the name of a parameter")
-            values[name] = value(v) { "${location}parameter '$name'" }
-        }
-        Params.Named(values)
-    } else {
-        positional(s.positional.orEmpty(), location)
+    if (s.named != null) named(s.named, location) else positional(s.positional.orEmpty(), location)
+
+private fun named(given: Map<*, *>, location: String): Params {
+    val values = LinkedHashMap<String, Value>()
+    for ((name, v) in given) {
+        // Type erasure allows keys of any type.
+        require(name is String) { "${location}the name of a parameter must be a String, not $name" }
+        text(name, "${location}the name of a parameter")
+        values[name] = value(v) { "${location}parameter '$name'" }
     }
+    return Params.Named(values)
+}
 
 internal fun positional(values: List<*>, location: String = ""): Params =
     Params.Positional(values.mapIndexed { i, v -> value(v) { "${location}parameter ${i + 1}" } })
@@ -103,6 +113,16 @@ internal fun statements(list: List<*>): List<io.quorumlite.ffi.Statement> =
         require(s is Statement) { "executeBatch takes a list of Statement; item ${i + 1} is not a Statement" }
         val location = "statement ${i + 1}"
         io.quorumlite.ffi.Statement(text(s.sql, "$location: sql"), params(s, "$location, "))
+    }
+
+internal fun parameterRows(rows: Iterable<*>): List<Params> =
+    rows.mapIndexed { i, row ->
+        val location = "row ${i + 1}"
+        when (row) {
+            is List<*> -> positional(row, "$location, ")
+            is Map<*, *> -> named(row, "$location, ")
+            else -> throw IllegalArgumentException("executeMany takes a List or a Map for each row; $location is neither")
+        }
     }
 
 internal fun addresses(list: List<*>, name: String): List<String> =
@@ -125,4 +145,4 @@ internal fun logIndex(v: Long, name: String): ULong {
 }
 
 /** Seconds since 1970. */
-internal fun java.time.Instant.toNative(): Double = epochSecond + nano / 1e9
+internal fun Instant.toNative(): Double = epochSecond + nano / 1e9

@@ -7,7 +7,7 @@ import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.flow
 
 /**
- * A consumer from [Node.feed]. One consumer of a feed is active in the cluster, and the others are standbys.
+ * A consumer from [Database.feed]. One consumer of a feed is active in the cluster, and the others are standbys.
  * After it closes, the next consumer receives its unacknowledged commits again.
  *
  * @property name the feed's name.

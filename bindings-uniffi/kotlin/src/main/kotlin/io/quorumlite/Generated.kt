@@ -141,8 +141,8 @@ public data class Config(
      */
     val role: Role = Role.VOTER,
     /**
-     * How long opening waits for the node to join and be ready, and the default timeout of
-     * every call. The default is 10 seconds and the maximum is one day.
+     * The default timeout of every call. It also limits opening, unless `startTimeout` applies.
+     * The default is 10 seconds and the maximum is one day.
      */
     val timeout: Duration? = null,
     /**
@@ -319,12 +319,17 @@ public data class Config(
      * next use.
      */
     val maxCacheBytes: Long? = null,
+    /**
+     * How long the first start of a member waits for its `peers`, or until it has joined the
+     * cluster at `join`. The default is 60 seconds and the maximum is one day.
+     */
+    val startTimeout: Duration? = null,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = "Config(dir=$dir, nodeId=$nodeId, listen=$listen, advertise=$advertise, join=$join, peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, socket=$socket, backups=$backups, restore=$restore, credentials=${credentials.keys}, webhookCa=$webhookCa, webhookCert=$webhookCert, webhookKey=$webhookKey, http=$http, httpAdvertise=$httpAdvertise, httpUsers=$httpUsers, httpAllowAnonymous=$httpAllowAnonymous, httpCert=$httpCert, httpKey=$httpKey, httpClientCa=$httpClientCa, httpOrigins=$httpOrigins, httpHosts=$httpHosts, httpStoredValues=$httpStoredValues, rqliteDefaults=$rqliteDefaults, secureDelete=$secureDelete, exclusive=$exclusive, acceptedSecrets=${acceptedSecrets.map { "..." }}, maxDatabaseBytes=$maxDatabaseBytes, importFile=$importFile, token=${token?.let { "..." }}, readLeases=$readLeases, database=$database, failureTimeout=$failureTimeout, maxCacheBytes=$maxCacheBytes)"
+    override fun toString(): String = listOf("dir=$dir", "nodeId=$nodeId", "listen=$listen", "advertise=$advertise", "join=$join", "peers=$peers", "secret=${secret?.let { "..." }}", "ca=$ca", "cert=$cert", "key=$key", "insecure=$insecure", "role=$role", "timeout=$timeout", "consistency=$consistency", "maxLogBytes=$maxLogBytes", "checkInterval=$checkInterval", "failureDomain=$failureDomain", "voters=$voters", "announce=$announce", "socket=$socket", "backups=$backups", "restore=$restore", "credentials=${credentials.keys}", "webhookCa=$webhookCa", "webhookCert=$webhookCert", "webhookKey=$webhookKey", "http=$http", "httpAdvertise=$httpAdvertise", "httpUsers=$httpUsers", "httpAllowAnonymous=$httpAllowAnonymous", "httpCert=$httpCert", "httpKey=$httpKey", "httpClientCa=$httpClientCa", "httpOrigins=$httpOrigins", "httpHosts=$httpHosts", "httpStoredValues=$httpStoredValues", "rqliteDefaults=$rqliteDefaults", "secureDelete=$secureDelete", "exclusive=$exclusive", "acceptedSecrets=${acceptedSecrets.map { "..." }}", "maxDatabaseBytes=$maxDatabaseBytes", "importFile=$importFile", "token=${token?.let { "..." }}", "readLeases=$readLeases", "database=$database", "failureTimeout=$failureTimeout", "maxCacheBytes=$maxCacheBytes", "startTimeout=$startTimeout").joinToString(prefix = "Config(", postfix = ")")
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -375,6 +380,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     database = database?.let { text(it, "database") },
     failureTimeout = failureTimeout?.let { seconds(it, "failureTimeout") },
     maxCacheBytes = maxCacheBytes?.let { bytes(it, "maxCacheBytes") },
+    startTimeout = startTimeout?.let { seconds(it, "startTimeout") },
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */
@@ -885,7 +891,10 @@ internal fun io.quorumlite.ffi.SnapshotProgress.toPublic() = SnapshotProgress(
 public data class FeedInfo(
     /** The feed's name. */
     val name: String,
-    /** The database whose changes the feed records. */
+    /**
+     * The database to which the feed belongs. The feed records its changes, unless it has
+     * `databases`.
+     */
     val database: String,
     /** The tables that the feed records. It is empty if the feed records all tables. */
     val tables: List<String>,
@@ -910,6 +919,10 @@ public data class FeedInfo(
     val paused: Boolean,
     /** Why this node's last attempt to send the webhook failed, if it did. */
     val error: String?,
+    /**
+     * The names and patterns of the databases that the feed follows instead of its own, if any.
+     */
+    val databases: List<String>,
 )
 
 internal fun io.quorumlite.ffi.FeedInfo.toPublic() = FeedInfo(
@@ -925,6 +938,7 @@ internal fun io.quorumlite.ffi.FeedInfo.toPublic() = FeedInfo(
     webhookUrl = webhookUrl,
     paused = paused,
     error = error,
+    databases = databases,
 )
 
 /** A device token that was issued and not revoked. The token itself is not stored. */

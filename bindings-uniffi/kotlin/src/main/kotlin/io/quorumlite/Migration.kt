@@ -1,9 +1,10 @@
 package io.quorumlite
 
 import io.quorumlite.ffi.MigrationStep
-import io.quorumlite.ffi.NativeNode
-import kotlin.time.Duration
+import io.quorumlite.ffi.NativeMigrator
 import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.currentCoroutineContext
+import kotlinx.coroutines.isActive
 import kotlinx.coroutines.withContext
 
 /**
@@ -41,7 +42,7 @@ public class Migration private constructor(
 }
 
 /**
- * The result of [Node.migrate]: lists of versions in ascending order.
+ * The result of [Database.migrate]: lists of versions in ascending order.
  *
  * @property applied applied by this call.
  * @property pending executed and rolled back by a dry run.
@@ -55,38 +56,63 @@ public data class MigrationReport(
     val newer: List<Long>,
 )
 
-/** Applies the migrations of [folder], or else of [list]. */
-internal suspend fun runMigrations(
-    node: NativeNode,
-    folder: String?,
-    list: List<Migration>,
-    dryRun: Boolean,
-    timeout: Duration?,
+/** A folder or a list of migrations, checked for a native migrator. */
+internal class Migrations private constructor(val folder: String?, given: List<Migration>) {
+    constructor(folder: String) : this(path(folder, "folder"), emptyList())
+
+    constructor(given: List<Migration>) : this(null, given)
+
+    val list = given.map { it.toNative() }
+    val functions = given.associate { it.version.toULong() to it.work }
+}
+
+private fun Migration.toNative() =
+    io.quorumlite.ffi.Migration(version.toULong(), text(name, "name"), sql?.let { text(it, "sql") }, foreignKeysOff)
+
+/** Runs [migrator] to its end, and calls the functions of [migrations] for it. */
+internal suspend fun runMigrator(
+    migrator: NativeMigrator,
+    node: Node,
+    migrations: Migrations,
+    progress: (MigrationProgress) -> Unit = {},
 ): MigrationReport {
-    val checked =
-        list.map { m ->
-            val sql = m.sql?.let { text(it, "sql") }
-            io.quorumlite.ffi.Migration(m.version.toULong(), text(m.name, "name"), sql, m.foreignKeysOff)
-        }
-    val functions = list.associate { it.version.toULong() to it.work }
-    val seconds = seconds(timeout, "timeout")
-    val migrator = mapErrors { node.migrator(folder, checked, dryRun, seconds) }
+    // If other databases continue after a function has failed, the final error has only its text.
+    var firstFailure: Throwable? = null
     try {
         while (true) {
             when (val step = cancellable { migrator.next(it) }) {
                 is MigrationStep.Done ->
                     return MigrationReport(longs(step.applied), longs(step.pending), longs(step.present), longs(step.newer))
+                is MigrationStep.Progress -> progress(step.now.toPublic())
                 is MigrationStep.Call ->
                     try {
-                        checkNotNull(functions[step.version])(Transaction(step.transaction))
-                    } catch (e: QuorumliteException.Conflict) {
-                        if (!detachable { migrator.prepareRetry() }) throw e
+                        callFunction(step, node, migrations)
+                    } catch (e: Throwable) {
+                        if (!continuesAfter(e, migrator)) throw e
+                        if (firstFailure == null && e !is QuorumliteException.Conflict) firstFailure = e
                     }
             }
         }
+    } catch (e: QuorumliteException) {
+        firstFailure?.let { e.addSuppressed(it) }
+        throw e
     } finally {
         withContext(NonCancellable) { detachable { migrator.end() } }
     }
+}
+
+private suspend fun callFunction(step: MigrationStep.Call, node: Node, migrations: Migrations) {
+    val function = checkNotNull(migrations.functions[step.version])
+    val transaction = Transaction(step.transaction, Tracer(node, step.transaction.database()))
+    within(step.transaction) { function(transaction) }
+}
+
+/** Reports the [failure] of a function. The migrator may continue with a retry, or with another database. */
+private suspend fun continuesAfter(failure: Throwable, migrator: NativeMigrator): Boolean {
+    if (!currentCoroutineContext().isActive) return false
+    // Encoding replaces lone surrogates, which the native call would refuse.
+    val message = failure.toString().encodeToByteArray().decodeToString()
+    return detachable { migrator.reportFailure(message, failure is QuorumliteException.Conflict) }
 }
 
 private fun longs(versions: List<ULong>): List<Long> = versions.map { it.toLong() }

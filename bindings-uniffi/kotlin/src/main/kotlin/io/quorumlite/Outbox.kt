@@ -5,7 +5,7 @@ import io.quorumlite.ffi.NativeOutboxWrite
 import kotlin.time.Duration
 
 /**
- * Writes that survive restarts and any time offline, from [Node.outbox].
+ * Writes that survive restarts and any time offline, from [Database.outbox].
  *
  * While the node is open, it sends them in order. Each is applied exactly once, or is listed as [rejected].
  * Reads do not show pending writes. Each change causes an `outbox_changed` [Event].

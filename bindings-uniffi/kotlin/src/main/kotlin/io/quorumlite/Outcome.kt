@@ -130,14 +130,9 @@ internal inline fun <T> mapErrors(call: () -> T): T =
         throw mapError(e)
     }
 
-internal fun closedError(): QuorumliteException =
-    QuorumliteException.Closed(
-        "the node is closed; open the directory again to use it",
-        "CLOSED",
-        false,
-        null,
-        null,
-    )
+internal fun closedError(
+    message: String = "the node is closed; open the directory again to use it",
+): QuorumliteException = QuorumliteException.Closed(message, "CLOSED", r = false, a = false, l = null, s = null)
 
 internal fun mapError(e: Throwable): Throwable =
     when (e) {
@@ -146,9 +141,10 @@ internal fun mapError(e: Throwable): Throwable =
             QuorumliteException.Internal(
                 "an internal error ended this call: ${e.message}",
                 "INTERNAL_PANIC",
-                false,
-                null,
-                null,
+                r = false,
+                a = true,
+                l = null,
+                s = null,
             )
         // The native handle is already destroyed.
         is IllegalStateException -> closedError()
@@ -173,8 +169,8 @@ private fun mapError(e: NativeException): QuorumliteException =
 
 private fun make(
     i: ErrorInfo,
-    kind: (String, String, Boolean, String?, Int?) -> QuorumliteException,
-): QuorumliteException = kind(i.message, i.code, i.retryable, i.leader, i.sqliteCode)
+    kind: (String, String, Boolean, Boolean, String?, Int?) -> QuorumliteException,
+): QuorumliteException = kind(i.message, i.code, i.retryable, i.maybeApplied, i.leader, i.sqliteCode)
 
 internal fun toKotlinValue(v: Value): Any? =
     when (v) {

@@ -11,6 +11,7 @@ public object Quorumlite {
     /**
      * Opens a node. Without [Config.listen] it is standalone and uses no network. If any process already has the
      * directory open, this returns another handle on the same node. Cancellation closes the partly opened node.
+     * [Config.dir] may also be a `quorumlite:DIR?options` URL.
      *
      * Any SQLite can read the database file, `main.db`, but writes need Quorumlite or one of its drivers. On
      * Android, only one process can have the directory open.
@@ -35,7 +36,7 @@ public object Quorumlite {
         return Node(openHandle { io.quorumlite.ffi.openNode(checked, it) })
     }
 
-    /** Opens a standalone node. */
+    /** Opens a standalone node in a directory, or the node that a `quorumlite:` URL describes. */
     public suspend fun open(dir: String): Node = open(Config(dir))
 
     /**

@@ -22,7 +22,7 @@ public class Rows internal constructor(
  * match that ignores ASCII case, as in SQLite.
  *
  * Typed getters never convert: [long] on a TEXT throws [IllegalStateException]. In Java they are
- * `getLong`, `getString` and so on.
+ * `getLong`, `getString` and so on. [value] converts to further types, and [decode] converts a whole row.
  *
  * @property columns the column names, in order.
  */
@@ -41,9 +41,35 @@ public class Row internal constructor(
     /** A column's value. Throws [NoSuchElementException] if there is no such column. */
     public operator fun get(column: String): Any? = values[indexOf(column)]
 
-    private fun indexOf(column: String): Int {
-        var index = columns.indexOf(column)
-        if (index < 0) index = columns.indexOfFirst { equalsIgnoreAsciiCase(it, column) }
+    /**
+     * A column's value as [T], such as `row.value<Instant>(0)`. NULL needs a nullable type.
+     *
+     * The types are [Long], [Int], [Short], [Byte], [Boolean], [Double], [Float], [String], [ByteArray], [FloatArray],
+     * `Instant`, `OffsetDateTime`, `ZonedDateTime`, `LocalDate` and `UUID`. [Any] gives the stored value. See
+     * docs/types.md.
+     *
+     * @throws QuorumliteException.Sql if the value does not fit the type (`SQLITE_MISMATCH`).
+     */
+    public inline fun <reified T> value(index: Int): T = read(index, T::class.java, null is T) as T
+
+    /** A column's value as [T], such as `row.value<UUID?>("parent")`. */
+    public inline fun <reified T> value(column: String): T = value<T>(indexOf(column))
+
+    /** Like [value], for Java: `row.get(0, Instant.class)`. NULL gives `null`. */
+    public fun <T : Any> get(index: Int, type: Class<T>): T? = get(index)?.let { convert(it, type, columns[index]) }
+
+    /** Like [value], for Java: `row.get("parent", UUID.class)`. NULL gives `null`. */
+    public fun <T : Any> get(column: String, type: Class<T>): T? = get(indexOf(column), type)
+
+    @PublishedApi
+    internal fun read(index: Int, type: Class<*>, allowsNull: Boolean): Any? {
+        if (!allowsNull && get(index) == null) throw mismatch(columns[index], "it is NULL, which needs a nullable type")
+        return get(index, type)
+    }
+
+    @PublishedApi
+    internal fun indexOf(column: String): Int {
+        val index = findColumn(columns, column)
         if (index < 0) {
             throw NoSuchElementException(
                 "there is no column '$column' in this row; the columns are ${columns.joinToString()}"
@@ -214,19 +240,17 @@ public class Row internal constructor(
         }
 }
 
+/** The index of the column that [name] selects, or -1. */
+internal fun findColumn(columns: List<String>, name: String): Int {
+    val exact = columns.indexOf(name)
+    return if (exact >= 0) exact else columns.indexOfFirst { equalsIgnoreAsciiCase(it, name) }
+}
+
 private fun equalsIgnoreAsciiCase(a: String, b: String): Boolean =
     a.length == b.length && a.indices.all { lowercased(a[it]) == lowercased(b[it]) }
 
 /** Lowercases ASCII letters only. */
 private fun lowercased(c: Char): Char = if (c in 'A'..'Z') c + ('a' - 'A') else c
-
-private fun typeName(value: Any): String =
-    when (value) {
-        is Long -> "an INTEGER"
-        is Double -> "a REAL"
-        is String -> "a TEXT"
-        else -> "a BLOB"
-    }
 
 /**
  * The result of a write.

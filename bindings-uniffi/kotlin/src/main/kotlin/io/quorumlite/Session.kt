@@ -6,7 +6,7 @@ import io.quorumlite.ffi.SessionCounter
 import java.util.concurrent.atomic.AtomicBoolean
 
 /**
- * A SQLite connection of its own, from [Node.session]: BEGIN, PRAGMAs, temporary tables and ATTACH work.
+ * A SQLite connection of its own, from [Database.session]: BEGIN, PRAGMAs, temporary tables and ATTACH work.
  *
  * A transaction takes the database's write lock at its first write or at BEGIN IMMEDIATE. Other writers
  * wait in order, and fail with `SQLITE_BUSY` after `PRAGMA busy_timeout`. BEGIN CONCURRENT is optimistic,
@@ -14,15 +14,12 @@ import java.util.concurrent.atomic.AtomicBoolean
  *
  * Statements run one at a time. Cancelling one, or calling [close], rolls back the open transaction.
  */
-public class Session internal constructor(private val native: NativeSession) : AutoCloseable {
+public class Session internal constructor(private val native: NativeSession, private val tracer: Tracer) : AutoCloseable {
     private val closed = AtomicBoolean()
     private val direct = Direct(native.directKey(), native)
 
     private fun open(): NativeSession {
-        if (closed.get()) {
-            val message = "the session is closed: open another one"
-            throw QuorumliteException.Closed(message, "CLOSED", false, null, null)
-        }
+        if (closed.get()) throw closedError("the session is closed: open another one")
         return native
     }
 
@@ -49,10 +46,12 @@ public class Session internal constructor(private val native: NativeSession) : A
 
     internal suspend fun execute(s: Statement): TransactionResult {
         val statement = statement(s)
-        open()
-        direct.cooperate()
-        val rows = direct.tryQuery(statement, DEFAULT_READ) ?: return direct.await(AsyncCall.Execute(statement), ::executed)
-        return TransactionResult(rows, 0, 0)
+        return tracer.trace({ s.sql }) {
+            open()
+            direct.cooperate()
+            val rows = direct.tryQuery(statement, DEFAULT_READ)
+            if (rows == null) direct.await(AsyncCall.Execute(statement), ::executed) else TransactionResult(rows, 0, 0)
+        }
     }
 
     /**
@@ -62,8 +61,10 @@ public class Session internal constructor(private val native: NativeSession) : A
      */
     public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> {
         val checked = statements(statements)
-        val native = open()
-        return cancellable { native.executeBatch(checked, it)?.map(::TransactionResult) }
+        return tracer.trace({ sqlOf(checked) }) {
+            val native = open()
+            cancellable { native.executeBatch(checked, it)?.map(::TransactionResult) }
+        }
     }
 
     /**

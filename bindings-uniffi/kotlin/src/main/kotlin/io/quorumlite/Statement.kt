@@ -5,8 +5,9 @@ package io.quorumlite
  * `@name` and `$name`.
  *
  * A parameter is `null`, a [Boolean] (stored as 0 or 1), an integer that fits in a [Long], a
- * [Float], [Double], [String] or [ByteArray]. Running a statement with any other value throws
- * [IllegalArgumentException].
+ * [Float], [Double], [String] or [ByteArray]. An `Instant`, `OffsetDateTime` or `ZonedDateTime` is stored as text in
+ * UTC, a `LocalDate` or `UUID` as text, and a [FloatArray] as a BLOB (docs/types.md). Running a statement with any
+ * other value throws [IllegalArgumentException].
  *
  * @property sql exactly one SQL statement.
  * @property positional the parameters, unless they are named.

@@ -9,14 +9,17 @@ import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.withContext
 
 /**
- * An interactive transaction, passed to the callback of [Node.transaction].
+ * An interactive transaction, passed to the callback of [Database.transaction].
  *
- * It runs locally on a snapshot taken at its first statement. Its writes are
+ * By default it holds the write lock from its first statement on: see [TransactionMode]. Its writes are
  * visible only to itself until it commits. After a failed statement it continues as in SQLite.
  * Cancelling a statement aborts the transaction.
  */
-public class Transaction internal constructor(private val native: NativeTransaction) {
+public class Transaction internal constructor(private val native: NativeTransaction, private val tracer: Tracer) {
     internal val direct = Direct(native.directKey(), native)
+
+    /** The name of its database. */
+    public val database: String get() = tracer.database
 
     /** The log index of the commit; null before it. Keep the transaction to read it afterwards. */
     public val index: Long? get() = native.index()?.toLong()
@@ -41,8 +44,39 @@ public class Transaction internal constructor(private val native: NativeTransact
     internal suspend fun query(s: Statement): Rows {
         val statement = statement(s)
         direct.cooperate()
-        return direct.await(AsyncCall.Query(statement, DEFAULT_READ), ::queried)
+        return tracer.trace({ s.sql }) { direct.await(AsyncCall.Query(statement, DEFAULT_READ), ::queried) }
     }
+
+    /**
+     * Runs a query and returns its first row, or null if there is none.
+     *
+     * @throws QuorumliteException as for [query].
+     */
+    public suspend fun queryOne(sql: String, vararg params: Any?): Row? = queryOne(Statement(sql, params.asList()))
+
+    /** Returns the first row, with positional parameters. */
+    public suspend fun queryOne(sql: String, params: List<Any?>): Row? = queryOne(Statement(sql, params))
+
+    /** Returns the first row, with named parameters. */
+    public suspend fun queryOne(sql: String, params: Map<String, Any?>): Row? = queryOne(Statement(sql, params))
+
+    internal suspend fun queryOne(s: Statement): Row? = query(s).firstOrNull()
+
+    /**
+     * Runs a query and returns the first column of its first row, or null if that is NULL or there is no row.
+     *
+     * @throws QuorumliteException as for [Database.queryValue].
+     */
+    public suspend inline fun <reified T : Any> queryValue(sql: String, vararg params: Any?): T? =
+        queryOne(sql, params.asList())?.get(0, T::class.java)
+
+    /** Returns the first value, with positional parameters. */
+    public suspend inline fun <reified T : Any> queryValue(sql: String, params: List<Any?>): T? =
+        queryOne(sql, params)?.get(0, T::class.java)
+
+    /** Returns the first value, with named parameters. */
+    public suspend inline fun <reified T : Any> queryValue(sql: String, params: Map<String, Any?>): T? =
+        queryOne(sql, params)?.get(0, T::class.java)
 
     /**
      * Streams a result of any size. Read it before the transaction ends.
@@ -61,7 +95,7 @@ public class Transaction internal constructor(private val native: NativeTransact
 
     internal fun queryStream(s: Statement): Flow<Row> {
         val statement = statement(s)
-        return rowFlow { native.queryStream(statement, it) }
+        return rowFlow { tracer.trace({ s.sql }) { openHandle { native.queryStream(statement, it) } } }
     }
 
     /**
@@ -86,7 +120,7 @@ public class Transaction internal constructor(private val native: NativeTransact
     internal suspend fun execute(s: Statement): TransactionResult {
         val statement = statement(s)
         direct.cooperate()
-        return direct.await(AsyncCall.Execute(statement), ::executed)
+        return tracer.trace({ s.sql }) { direct.await(AsyncCall.Execute(statement), ::executed) }
     }
 
     /**
@@ -96,7 +130,20 @@ public class Transaction internal constructor(private val native: NativeTransact
      */
     public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> {
         val checked = statements(statements)
-        return cancellable { native.executeBatch(checked, it)?.map(::TransactionResult) }
+        return tracer.trace({ sqlOf(checked) }) { cancellable { native.executeBatch(checked, it)?.map(::TransactionResult) } }
+    }
+
+    /**
+     * Runs [sql] once with each of [rows] as its parameters, atomically. It takes the write lock. The result has the
+     * total of the changed rows, and no rows.
+     *
+     * @param rows each is a `List` of positional parameters, or a `Map` of named ones.
+     * @throws QuorumliteException as for [execute].
+     */
+    public suspend fun executeMany(sql: String, rows: Iterable<Any>): TransactionResult {
+        val checkedSql = text(sql, "sql")
+        val checkedRows = parameterRows(rows)
+        return tracer.trace({ sql }) { TransactionResult(cancellable { native.executeMany(checkedSql, checkedRows, it) }) }
     }
 
     /**
@@ -157,14 +204,15 @@ public class TransactionResult private constructor(
 /** Runs [work] in a transaction and commits, retrying conflicts as [attempts] allows. */
 internal suspend fun <T> runTransaction(
     attempts: NativeAttempts,
+    tracer: Tracer,
     work: suspend (Transaction) -> T,
 ): T {
     while (true) {
         val attempt = mapErrors { attempts.begin() }
         try {
-            val transaction = Transaction(attempt)
-            val result = work(transaction)
-            transaction.direct.await(AsyncCall.CommitTransaction) {}
+            val transaction = Transaction(attempt, tracer)
+            val result = within(attempt) { work(transaction) }
+            tracer.trace({ "COMMIT" }) { transaction.direct.await(AsyncCall.CommitTransaction) {} }
             return result
         } catch (e: Throwable) {
             // A no-op if the commit has ended the transaction.

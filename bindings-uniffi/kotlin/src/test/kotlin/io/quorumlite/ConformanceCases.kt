@@ -2,6 +2,8 @@
 
 package io.quorumlite
 
+import java.time.Instant
+import java.util.UUID
 import kotlin.io.path.listDirectoryEntries
 import kotlin.io.path.name
 import org.tomlj.Toml
@@ -10,7 +12,8 @@ import org.tomlj.TomlTable
 
 private val RUNNERS = setOf("sqlite3", "python", "rust", "node", "kotlin", "swift")
 private val KINDS = setOf("Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config")
-private val VERBS = setOf("execute", "execute_batch", "outbox", "query", "session", "script", "transaction", "token", "watch", "watch_next", "lifecycle", "feed")
+private val DATABASE_VERBS = setOf("execute", "execute_batch", "execute_many", "query", "query_one", "query_value", "script", "transaction")
+private val VERBS = DATABASE_VERBS + setOf("database", "feed", "lifecycle", "outbox", "session", "statements", "token", "watch", "watch_next")
 private val ROWS = setOf("columns", "rows")
 private val COUNTS = setOf("rows_affected", "last_insert_rowid")
 
@@ -45,11 +48,13 @@ internal class Expected(
 /** The arguments of a `feed` step. */
 internal class FeedStep(val action: String, val name: String, val tables: List<String>?, val snapshot: Boolean)
 
+internal data class Failure(val kind: String, val code: String, val maybeApplied: Boolean)
+
 internal class Step(
     val verb: String,
     val calls: List<Call>,
     val expected: List<Expected>,
-    val error: Pair<String, String>?,
+    val error: Failure?,
     val inTransaction: Boolean? = null,
     /** A transaction's body: SQL strings, and nested lists for savepoints. */
     val block: List<Any> = emptyList(),
@@ -57,7 +62,16 @@ internal class Step(
     val expectsResult: Boolean = true,
     val feed: FeedStep? = null,
     val prefix: String = "",
+    val onDatabase: Boolean = false,
+    /** SQL that a transaction's function passes to the node. */
+    val outside: String? = null,
+    /** The rows of `execute_many`. */
+    val each: List<Any> = emptyList(),
+    val migrations: List<Migration> = emptyList(),
 ) {
+    /** The name of the case's own database. */
+    val tenant: String get() = "${prefix}db/tenant"
+
     constructor(verb: String, setup: Call) : this(verb, listOf(setup), listOf(Expected()), null)
 
     override fun toString(): String = "$verb: ${calls.joinToString("; ") { it.sql }}"
@@ -105,11 +119,12 @@ private fun TomlTable.only(allowed: Set<String>, where: String) {
 
 private fun step(raw: TomlTable, prefix: String): Step {
     val verb = VERBS.single { raw.contains(it) }
+    val common = setOfNotNull(verb, "error", "on_database".takeIf { verb in DATABASE_VERBS })
     val calls: List<Call>
     val expected: List<Expected>
     var block = emptyList<Any>()
     if (verb == "execute_batch" || verb == "outbox") {
-        raw.only(setOf(verb, "results", "error"), "step")
+        raw.only(common + "results", "step")
         calls =
             raw.getArray(verb).items().map {
                 it as TomlTable
@@ -124,12 +139,12 @@ private fun step(raw: TomlTable, prefix: String): Step {
             } ?: calls.map { Expected() }
         require(calls.size == expected.size) { "as many results as statements" }
     } else if (verb == "transaction") {
-        raw.only(ROWS + setOf(verb, "error"), "step")
+        raw.only(common + ROWS + "outside", "step")
         block = block(raw.getArray(verb)!!, prefix)
         calls = listOf(Call(block.toString(), null))
         expected = listOf(expected(raw, prefix))
     } else if (verb == "watch_next") {
-        raw.only(ROWS + setOf(verb, "error"), "step")
+        raw.only(common + ROWS, "step")
         calls = emptyList()
         expected = listOf(expected(raw, prefix))
     } else {
@@ -139,41 +154,63 @@ private fun step(raw: TomlTable, prefix: String): Step {
                 "session" -> ROWS + "params" + "in_transaction"
                 "lifecycle" -> emptySet()
                 "script" -> setOf("rows_affected")
-                "token" -> setOf("rows")
+                "execute_many" -> COUNTS + "each"
+                "database" -> setOf("rows", "migrations")
+                "statements", "token" -> setOf("rows")
                 "feed" -> setOf("rows", "tables", "snapshot")
                 else -> ROWS + "params"
             }
-        raw.only(allowed + setOf(verb, "error"), "step")
+        raw.only(common + allowed, "step")
         calls = listOf(call(raw.getString(verb)!!, raw.get("params"), prefix))
         expected = listOf(expected(raw, prefix))
     }
     val error =
         raw.getTable("error")?.let {
-            it.only(setOf("kind", "code"), "error")
+            it.only(setOf("kind", "code", "maybe_applied"), "error")
             require(expected.all(Expected::isEmpty)) { "an error or a result, not both" }
-            it.getString("kind")!! to it.getString("code")!!
+            Failure(it.getString("kind")!!, it.getString("code")!!, it.getBoolean("maybe_applied") == true)
         }
     if (error != null) {
-        require(error.first in KINDS && Regex("[A-Z][A-Z0-9_]*").matches(error.second)) { "no error" }
+        require(error.kind in KINDS && Regex("[A-Z][A-Z0-9_]*").matches(error.code)) { "no error" }
     }
     val expectsResult = raw.getBoolean("watch_next") != false
     val tables = raw.getArray("tables")?.items()?.map { (it as String).replace("{p}", prefix) }
     val feed = raw.getString("feed")?.let { FeedStep(it, "${prefix}feed", tables, raw.getBoolean("snapshot") == true) }
-    return Step(verb, calls, expected, error, raw.getBoolean("in_transaction"), block, expectsResult, feed, prefix)
+    return Step(
+        verb,
+        calls,
+        expected,
+        error,
+        raw.getBoolean("in_transaction"),
+        block,
+        expectsResult,
+        feed,
+        prefix,
+        onDatabase = raw.getBoolean("on_database") == true,
+        outside = raw.getString("outside")?.replace("{p}", prefix),
+        each = raw.getArray("each").items().map { parameters(it, prefix) },
+        migrations = raw.getArray("migrations").items().mapIndexed { i, item -> migration(i + 1L, item as TomlTable) },
+    )
+}
+
+private fun migration(version: Long, raw: TomlTable): Migration {
+    raw.only(setOf("sql", "function"), "migration")
+    val function = raw.getString("function") ?: return Migration(version, "step", raw.getString("sql")!!)
+    return Migration(version, "step") { tx -> tx.execute(function, tx.database) }
 }
 
 private fun block(raw: TomlArray, prefix: String): List<Any> =
     raw.items().map { if (it is TomlArray) block(it, prefix) else (it as String).replace("{p}", prefix) }
 
-private fun call(sql: String, params: Any?, prefix: String): Call {
-    val bound =
-        when (params) {
-            null -> null
-            is TomlTable -> params.keySet().associateWith { value(params.get(listOf(it))!!, prefix) }
-            else -> (params as TomlArray).items().map { value(it, prefix) }
-        }
-    return Call(sql.replace("{p}", prefix), bound)
-}
+private fun call(sql: String, params: Any?, prefix: String): Call =
+    Call(sql.replace("{p}", prefix), params?.let { parameters(it, prefix) })
+
+/** A list or a map. */
+private fun parameters(raw: Any, prefix: String): Any =
+    when (raw) {
+        is TomlTable -> raw.keySet().associateWith { value(raw.get(listOf(it))!!, prefix) }
+        else -> (raw as TomlArray).items().map { value(it, prefix) }
+    }
 
 private fun expected(raw: TomlTable, prefix: String): Expected =
     Expected(
@@ -208,6 +245,9 @@ private fun value(from: Any, prefix: String): Any? {
                 }
             }
         "t:" -> text.repeat(times)
+        "d:" -> Instant.ofEpochMilli(text.toLong())
+        "u:" -> UUID.fromString(text)
+        "v:" -> text.split(',').map { it.toFloat() }.toFloatArray()
         "x:" -> {
             require(Regex("([0-9a-f]{2})*").matches(text)) { "not a value: $written" }
             val bytes = text.chunked(2).map { it.toInt(16).toByte() }.toByteArray()

@@ -1,6 +1,7 @@
 package io.quorumlite
 
 import java.nio.file.Files
+import kotlin.time.Duration
 import kotlin.time.Duration.Companion.days
 import kotlin.time.Duration.Companion.milliseconds
 import kotlinx.coroutines.CoroutineScope
@@ -9,6 +10,7 @@ import kotlinx.coroutines.channels.ReceiveChannel
 import kotlinx.coroutines.flow.produceIn
 import kotlinx.coroutines.withTimeoutOrNull
 import org.junit.jupiter.api.Assertions.assertNull
+import org.junit.jupiter.api.Assertions.assertTrue
 
 /** How long a step waits to check that nothing arrives. */
 private val IDLE = 50.milliseconds
@@ -20,6 +22,7 @@ internal class Handles(private val node: Node) : AutoCloseable {
     private var consumer: Feed? = null
     private var position = 0L
     private var issued: String? = null
+    private val events = ArrayList<StatementEvent>()
 
     /** Runs a `watch` or `watch_next` step. */
     suspend fun watch(step: Step): Rows {
@@ -58,7 +61,7 @@ internal class Handles(private val node: Node) : AutoCloseable {
             }
             else -> error("unknown token action $action")
         }
-        return Rows(emptyList(), rows.map { Row(emptyList(), it) })
+        return unnamedRows(rows)
     }
 
     /** Runs a `feed` step. */
@@ -84,15 +87,46 @@ internal class Handles(private val node: Node) : AutoCloseable {
             "ack_statement" -> node.execute(checkNotNull(consumer).ackStatement(position))
             else -> error("unknown feed action ${step.action}")
         }
-        return Rows(emptyList(), rows.map { Row(emptyList(), it) })
+        return unnamedRows(rows)
+    }
+
+    /** Runs a `database` step. */
+    suspend fun database(step: Step): Rows {
+        val rows = ArrayList<List<Any?>>()
+        when (val action = step.calls.single().sql) {
+            "create" -> rows.add(listOf(node.createDatabase(step.tenant, step.migrations).name))
+            "migrate" -> {
+                val finished = ArrayList<String>()
+                val migrated = node.migrateDatabases("${step.prefix}db/*", step.migrations) { finished.add(it.database) }
+                rows.add(listOf<Any?>(migrated.toLong()) + finished)
+            }
+            "list" -> node.databases().filter { it.startsWith(step.prefix) }.forEach { rows.add(listOf(it)) }
+            "drop" -> node.dropDatabase(step.tenant)
+            else -> error("unknown database action $action")
+        }
+        return unnamedRows(rows)
+    }
+
+    /** Runs a `statements` step. */
+    fun statements(step: Step): Rows {
+        when (val action = step.calls.single().sql) {
+            "record" -> node.onStatement { events.add(it) }
+            "list" -> node.onStatement(null)
+            else -> error("unknown statements action $action")
+        }
+        assertTrue(events.all { it.duration > Duration.ZERO })
+        return unnamedRows(events.map { listOf(it.sql, it.database, (it.error as QuorumliteException?)?.code) })
     }
 
     override fun close() {
+        node.onStatement(null)
         results?.cancel()
         consumer?.close()
         session.close()
     }
 }
+
+internal fun unnamedRows(rows: List<List<Any?>>): Rows = Rows(emptyList(), rows.map { Row(emptyList(), it) })
 
 private fun changeRow(change: Change): List<Any?> {
     val row = mutableListOf<Any?>(change.op.name.lowercase(), change.table, change.oldRowid, change.newRowid)

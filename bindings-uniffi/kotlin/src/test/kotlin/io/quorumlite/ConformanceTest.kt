@@ -2,6 +2,7 @@
 
 package io.quorumlite
 
+import io.quorumlite.testing.TestCluster
 import java.nio.file.Path
 import kotlin.time.Duration.Companion.seconds
 import kotlinx.coroutines.runBlocking
@@ -23,7 +24,8 @@ private const val LEFT_OVER =
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 internal class ConformanceTest {
     private val cases = conformanceCases()
-    private val nodes = LinkedHashMap<String, Node>()
+    private var cluster: TestCluster? = null
+    private var nodes = emptyMap<String, Node>()
     private val standalone = HashMap<Path, Node>()
 
     @TestFactory
@@ -56,14 +58,9 @@ internal class ConformanceTest {
 
     @TestFactory
     @Tag("slow")
-    fun cluster(@TempDir dir: Path): List<DynamicTest> {
-        val addresses = freeAddresses(3)
-        test {
-            addresses.forEachIndexed { i, listen ->
-                val id = "n${i + 1}"
-                nodes[id] = Quorumlite.open(member(dir, id, listen, addresses[0]))
-            }
-        }
+    fun cluster(): List<DynamicTest> {
+        test { cluster = startCluster() }
+        nodes = checkNotNull(cluster).nodes.associateBy { it.status().nodeId }
         return cases.flatMapIndexed { i, case ->
             nodes.keys.map { via ->
                 dynamicTest("${case.name} through $via") {
@@ -76,7 +73,8 @@ internal class ConformanceTest {
 
     @AfterAll
     fun close() {
-        runBlocking { (nodes.values + standalone.values).forEach { it.shutdown() } }
+        cluster?.close()
+        runBlocking { standalone.values.forEach { it.shutdown() } }
     }
 
     private suspend fun throughCluster(case: Case, via: String, prefix: String) {
@@ -123,12 +121,18 @@ private suspend fun difference(node: Node, handles: Handles, step: Step, level: 
 private suspend fun callDifference(node: Node, handles: Handles, step: Step, level: Consistency?): String? {
     val results =
         try {
+            val database = if (step.onDatabase) node.database(step.tenant) else node
             when (step.verb) {
-                "execute_batch" -> node.executeBatch(step.calls.map(Call::statement))
+                "execute_batch" -> database.executeBatch(step.calls.map(Call::statement))
+                "execute_many" -> listOf(database.executeMany(step.calls.single().sql, step.each))
+                "query_one" -> listOf(ExecuteResult(0, 0, 0, oneRow(database, step.calls.single())))
+                "query_value" -> listOf(ExecuteResult(0, 0, 0, oneValue(database, step.calls.single())))
+                "database" -> listOf(ExecuteResult(0, 0, 0, handles.database(step)))
+                "statements" -> listOf(ExecuteResult(0, 0, 0, handles.statements(step)))
                 "outbox" -> throughOutbox(node.outbox, step.calls.map(Call::statement))
                 "session" -> listOf(inSession(handles.session, step.calls.single()))
                 "script" -> {
-                    val affected = node.executeScript(step.calls.single().sql).rowsAffected
+                    val affected = database.executeScript(step.calls.single().sql).rowsAffected
                     listOf(ExecuteResult(affected, 0, 0, Rows(emptyList(), emptyList())))
                 }
                 "lifecycle" -> {
@@ -137,7 +141,12 @@ private suspend fun callDifference(node: Node, handles: Handles, step: Step, lev
                     return if (node.status().suspended == suspends) null else "the status differs"
                 }
                 "transaction" -> {
-                    val rows = node.transaction { tx -> runBlock(tx, step.block) }
+                    val rows =
+                        database.transaction { tx ->
+                            val last = runBlock(tx, step.block)
+                            step.outside?.let { node.execute(it) }
+                            last
+                        }
                     listOf(ExecuteResult(0, 0, 0, rows))
                 }
                 "watch", "watch_next" -> listOf(ExecuteResult(0, 0, 0, handles.watch(step)))
@@ -146,10 +155,10 @@ private suspend fun callDifference(node: Node, handles: Handles, step: Step, lev
                     listOf(ExecuteResult(0, 0, 0, handles.token(step, address)))
                 }
                 "feed" -> listOf(ExecuteResult(0, 0, 0, handles.feed(checkNotNull(step.feed))))
-                else -> listOf(single(node, step.verb, step.calls.single(), level))
+                else -> listOf(single(database, step.verb, step.calls.single(), level))
             }
         } catch (e: QuorumliteException) {
-            val same = step.error == e.kind to e.code
+            val same = step.error == Failure(e.kind, e.code, e.maybeApplied)
             return if (same) null else "failed with $e instead of ${step.error ?: "succeeding"}"
         }
     if (step.error != null) return "succeeded instead of failing with ${step.error}"
@@ -186,24 +195,48 @@ private suspend fun inSession(session: Session, call: Call): ExecuteResult {
     return ExecuteResult(0, 0, 0, result.rows)
 }
 
-private suspend fun single(node: Node, verb: String, call: Call, level: Consistency?): ExecuteResult {
+private suspend fun single(database: Database, verb: String, call: Call, level: Consistency?): ExecuteResult {
     val (sql, params) = call.sql to call.params
     @Suppress("UNCHECKED_CAST")
     return if (verb == "execute") {
         when (params) {
-            null -> node.execute(sql)
-            is Map<*, *> -> node.execute(sql, params as Map<String, Any?>)
-            else -> node.execute(sql, params as List<Any?>)
+            null -> database.execute(sql)
+            is Map<*, *> -> database.execute(sql, params as Map<String, Any?>)
+            else -> database.execute(sql, params as List<Any?>)
         }
     } else {
         val rows =
             when (params) {
-                null -> node.query(sql, consistency = level)
-                is Map<*, *> -> node.query(sql, params as Map<String, Any?>, consistency = level)
-                else -> node.query(sql, params as List<Any?>, consistency = level)
+                null -> database.query(sql, consistency = level)
+                is Map<*, *> -> database.query(sql, params as Map<String, Any?>, consistency = level)
+                else -> database.query(sql, params as List<Any?>, consistency = level)
             }
         ExecuteResult(0, 0, 0, rows)
     }
+}
+
+private suspend fun oneRow(database: Database, call: Call): Rows {
+    val (sql, params) = call.sql to call.params
+    @Suppress("UNCHECKED_CAST")
+    val row =
+        when (params) {
+            null -> database.queryOne(sql)
+            is Map<*, *> -> database.queryOne(sql, params as Map<String, Any?>)
+            else -> database.queryOne(sql, params as List<Any?>)
+        }
+    return unnamedRows(listOfNotNull(row).map { it.toMap().toSortedMap().values.toList() })
+}
+
+private suspend fun oneValue(database: Database, call: Call): Rows {
+    val (sql, params) = call.sql to call.params
+    @Suppress("UNCHECKED_CAST")
+    val value =
+        when (params) {
+            null -> database.queryValue<Any>(sql)
+            is Map<*, *> -> database.queryValue<Any>(sql, params as Map<String, Any?>)
+            else -> database.queryValue<Any>(sql, params as List<Any?>)
+        }
+    return unnamedRows(listOf(listOf(value)))
 }
 
 private fun difference(want: Expected, got: ExecuteResult): String? {

@@ -1,5 +1,6 @@
 package io.quorumlite
 
+import java.net.URI
 import java.nio.file.Path
 import kotlin.time.Duration.Companion.seconds
 import org.junit.jupiter.api.Assertions.assertEquals
@@ -13,14 +14,20 @@ internal class DirectoryTest {
 
     @Test
     fun `recovery creates a new cluster`() = test {
-        cluster(dir) { nodes ->
-            val n1 = nodes.getValue("n1")
+        startCluster().use { cluster ->
+            val path = URI(cluster.urls[0]).schemeSpecificPart.substringBefore('?')
+            val n1 = cluster.nodes[0]
             n1.execute("CREATE TABLE t(a)")
             n1.execute("INSERT INTO t VALUES (7)")
+            assertEquals(7L, n1.queryValue<Long>("SELECT a FROM t"))
             assertNull(n1.status().snapshot)
-            thrown<QuorumliteException> { Quorumlite.check(dir.resolve("n1").toString()) }
+            thrown<QuorumliteException> { Quorumlite.check(path) }
+            for (index in cluster.nodes.indices) cluster.stop(index)
+            checkAndRecover(path)
         }
-        val path = dir.resolve("n1").toString()
+    }
+
+    private suspend fun checkAndRecover(path: String) {
         val report = Quorumlite.check(path)
         assertTrue(report.ok, report.toString())
         assertEquals("n1", report.nodeId)

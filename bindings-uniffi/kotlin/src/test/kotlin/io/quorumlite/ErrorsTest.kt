@@ -50,13 +50,13 @@ internal class ErrorsTest {
 
     @Test
     fun `without a quorum`() = test {
-        cluster(dir) { nodes ->
-            val left = nodes.getValue("n3")
+        startCluster().use { cluster ->
+            val left = cluster.nodes[2]
             left.execute("CREATE TABLE t(a)")
             // A follower is answered before it has applied the write.
             left.query("SELECT * FROM t")
-            nodes.getValue("n1").shutdown()
-            nodes.getValue("n2").shutdown()
+            cluster.stop(0)
+            cluster.stop(1)
             val e =
                 thrown<QuorumliteException> {
                     left.execute("INSERT INTO t VALUES (1)", timeout = 1.seconds)

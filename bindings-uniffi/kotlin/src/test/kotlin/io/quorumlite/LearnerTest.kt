@@ -17,8 +17,8 @@ import org.junit.jupiter.api.io.TempDir
 internal object LearnerProcess {
     @JvmStatic
     fun main(args: Array<String>) = runBlocking {
-        val (dir, listen, first) = args
-        val config = member(Path.of(dir), "phone", listen, first).copy(role = Role.LEARNER)
+        val (dir, listen, first, secret) = args
+        val config = member(Path.of(dir), "phone", listen, first).copy(role = Role.LEARNER, secret = secret)
         Quorumlite.open(config).use { node ->
             for (line in generateSequence(::readlnOrNull)) {
                 val level = Consistency.valueOf(line)
@@ -59,14 +59,15 @@ internal class LearnerTest {
     @DisabledOnOs(OS.WINDOWS, disabledReason = "has no SIGSTOP")
     @Tag("slow")
     fun `a suspended learner catches up without an election`() = test {
-        cluster(dir) { nodes ->
-            val n1 = nodes.getValue("n1")
+        startCluster().use { cluster ->
+            val n1 = cluster.nodes[0]
             n1.execute("CREATE TABLE t(a)")
             val before = n1.status().let { it.leaderId to it.term }
             val (listen) = freeAddresses(1)
+            val secret = cluster.urls[0].substringAfter("secret=")
             // If the parent dies, the child's input closes and it exits.
             val phone =
-                jvm("io.quorumlite.LearnerProcess", dir.toString(), listen, n1.status().address!!)
+                jvm("io.quorumlite.LearnerProcess", dir.toString(), listen, n1.status().address!!, secret)
                     .redirectError(ProcessBuilder.Redirect.INHERIT)
                     .start()
             suspend fun ask(line: String): String =

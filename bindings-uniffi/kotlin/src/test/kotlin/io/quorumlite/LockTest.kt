@@ -43,21 +43,6 @@ class LockTest {
     }
 
     @Test
-    fun `databases are created, migrated and dropped`(@TempDir dir: Path) = test {
-        standalone(dir) { node ->
-            dir.resolve("001_t.sql").writeText("CREATE TABLE t(v)")
-            node.createDatabase("users/ann", dir.toString()).use { it.execute("INSERT INTO t VALUES (1)") }
-            node.createDatabase("users/bob")
-            val done = mutableListOf<Int>()
-            assertEquals(1, node.migrateDatabases("users/*", dir.toString()) { done += it.done })
-            assertEquals(listOf(1, 2), done)
-            assertEquals(listOf(1, 0), listOf("ann", "bob").map { node.database("users/$it").query("SELECT * FROM t").size })
-            node.dropDatabase("users/bob")
-            assertEquals(listOf("main", "users/ann"), node.databases())
-        }
-    }
-
-    @Test
     fun `migrations from SQL, callbacks and files`(@TempDir dir: Path) = test {
         standalone(dir) { node ->
             val both =

@@ -2,6 +2,7 @@
 
 package io.quorumlite
 
+import io.quorumlite.testing.TestCluster
 import java.io.File
 import java.io.IOException
 import java.net.InetAddress
@@ -76,20 +77,8 @@ internal fun freeAddresses(count: Int): List<String> =
         .map { "127.0.0.1:$it" }
         .toList()
 
-/** Three nodes in this process for [body], by id, n1 being the first. */
-internal suspend fun cluster(dir: Path, body: suspend (Map<String, Node>) -> Unit) {
-    val addresses = freeAddresses(3)
-    val nodes = LinkedHashMap<String, Node>()
-    try {
-        addresses.forEachIndexed { i, listen ->
-            val id = "n${i + 1}"
-            nodes[id] = Quorumlite.open(member(dir, id, listen, addresses[0]))
-        }
-        body(nodes)
-    } finally {
-        nodes.values.forEach { it.shutdown() }
-    }
-}
+/** Three nodes with a generous timeout. */
+internal suspend fun startCluster(): TestCluster = TestCluster.start { it.copy(timeout = 30.seconds) }
 
 /** The configuration of a member; the one whose address is [first] starts the cluster. */
 internal fun member(dir: Path, id: String, listen: String, first: String): Config =

@@ -84,14 +84,13 @@ internal class TransactionTest {
 
     @Test
     fun `concurrent increments are not lost`() = test {
-        cluster(dir) { nodes ->
-            createCounter(nodes.getValue("n1"))
-            val all = nodes.values.toList()
-            all.forEach { it.query("SELECT 1", consistency = Consistency.LINEARIZABLE) }
+        startCluster().use { cluster ->
+            val all = cluster.nodes
+            createCounter(all[0])
             val seen =
                 List(8) { i ->
                         async(Dispatchers.Default) {
-                            List(5) { all[i % 3].transaction(retries = 100) { tx -> add(tx) } }
+                            List(5) { all[i % 3].transaction(retries = 100, mode = TransactionMode.OPTIMISTIC) { tx -> add(tx) } }
                         }
                     }
                     .awaitAll()
@@ -110,12 +109,60 @@ internal class TransactionTest {
                 if (runs++ == 0) node.execute("UPDATE t SET v = 10 WHERE id = 1")
                 return n
             }
-            assertEquals(10L, node.transaction { withConflict(it) })
+            val optimistic = TransactionMode.OPTIMISTIC
+            assertEquals(10L, node.transaction(mode = optimistic) { withConflict(it) })
             assertEquals(2 to 11L, runs to value(node))
             runs = 0
-            val e = thrown<QuorumliteException.Conflict> { node.transaction(retries = 0) { withConflict(it) } }
+            val e = thrown<QuorumliteException.Conflict> { node.transaction(retries = 0, mode = optimistic) { withConflict(it) } }
             assertEquals("CONFLICT" to true, e.code to e.retryable)
             assertEquals(1 to 10L, runs to value(node))
+        }
+    }
+
+    @Test
+    fun `a transaction writes many rows, and reads one row or value`() = test {
+        standalone(dir) { node ->
+            createCounter(node)
+            node.transaction { tx ->
+                assertEquals("main", tx.database)
+                val rows = listOf(mapOf("v" to 5), mapOf("v" to 6))
+                assertEquals(2L, tx.executeMany("INSERT INTO t(v) VALUES (:v)", rows).rowsAffected)
+                assertEquals(2L, tx.queryOne("SELECT * FROM t WHERE v >= ? ORDER BY v", 5)?.long("id"))
+                assertNull(tx.queryOne("SELECT * FROM t WHERE v = :v", mapOf("v" to 7)))
+                assertEquals(11, tx.queryValue<Int>("SELECT sum(v) FROM t WHERE v > ?", 0))
+                val e = thrown<IllegalArgumentException> { tx.executeMany("SELECT ?", listOf(listOf(1), 2)) }
+                assertEquals("executeMany takes a List or a Map for each row; row 2 is neither", e.message)
+            }
+        }
+    }
+
+    @Test
+    fun `no write waits for an enclosing transaction or migration`() = test {
+        standalone(dir) { node ->
+            createCounter(node)
+            val other = node.createDatabase("other")
+            val sql = "DELETE FROM t"
+            val writes =
+                listOf<suspend () -> Unit>(
+                    { node.execute(sql) },
+                    { node.database("main").executeBatch(listOf(Statement(sql))) },
+                    { node.executeMany(sql, listOf(emptyList<Any>())) },
+                    { node.executeScript(sql) },
+                    { node.executeScriptFile("script.sql") },
+                    { node.load("backup.db") },
+                    { node.load(byteArrayOf().inputStream()) },
+                    { node.migrate(emptyList()) },
+                    { node.transaction { it.execute(sql) } },
+                    { other.transaction { node.execute(sql) } },
+                )
+            suspend fun tryAll(tx: Transaction) {
+                add(tx)
+                for (write in writes) assertEquals("CONFIG_DEADLOCK", thrown<QuorumliteException>(write).code)
+                node.transaction(readOnly = true) { it.query("SELECT 1") }
+            }
+            node.transaction { tryAll(it) }
+            node.migrate(listOf(Migration(1, "tries") { tryAll(it) }))
+            assertEquals(2L, value(node))
         }
     }
 
@@ -172,7 +219,7 @@ internal class TransactionTest {
             val bounds = 60.seconds
             assertEquals(1L, node.transaction(mode = immediate, totalTimeout = bounds) { add(it) })
             thrown<QuorumliteException.Busy> {
-                node.transaction(idleTimeout = 50.milliseconds) { tx ->
+                node.transaction(mode = TransactionMode.OPTIMISTIC, idleTimeout = 50.milliseconds) { tx ->
                     // Repeated, because the idle timer may fire late.
                     repeat(30) {
                         add(tx)

@@ -4,6 +4,8 @@ import java.math.BigDecimal
 import java.math.BigInteger
 import java.nio.file.Path
 import java.time.Instant
+import java.time.LocalDate
+import java.time.LocalDateTime
 import java.util.Date
 import kotlin.time.Duration.Companion.seconds
 import kotlinx.coroutines.CoroutineStart
@@ -70,7 +72,9 @@ internal class ValuesTest {
             listOf<Any>(
                 'c',
                 Date(0),
-                Instant.EPOCH,
+                Instant.MAX,
+                LocalDate.of(10_000, 1, 1),
+                LocalDateTime.of(2027, 1, 4, 12, 30),
                 BigInteger.ONE,
                 BigDecimal.ONE,
                 listOf(1),

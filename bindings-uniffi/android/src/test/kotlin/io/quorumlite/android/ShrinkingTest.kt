@@ -5,12 +5,19 @@ import io.quorumlite.Migration
 import io.quorumlite.Quorumlite
 import io.quorumlite.QuorumliteException
 import io.quorumlite.blocking.Connection
+import io.quorumlite.decode
 import io.quorumlite.todo.TodoServer
+import java.time.Instant
 import java.util.concurrent.CountDownLatch
 import kotlinx.coroutines.runBlocking
+import kotlinx.serialization.Contextual
+import kotlinx.serialization.Serializable
 import org.junit.Assert.assertEquals
 import org.junit.Assert.assertThrows
 import org.junit.Test
+
+@Serializable
+private data class Purchase(val item: String, @Contextual val at: Instant)
 
 /** Runs after R8, and covers what depends on the names of classes and methods. */
 class ShrinkingTest {
@@ -21,6 +28,14 @@ class ShrinkingTest {
             assertEquals("MILK", cursor.getString(0))
         }
         assertEquals("Sql", assertThrows(QuorumliteException::class.java) { connection.execute("SELECT x") }.kind)
+    }
+
+    @Test
+    fun rowsBecomeClasses() = runBlocking {
+        Quorumlite.open(":memory:").use { node ->
+            val rows = node.query("SELECT 'milk' AS item, ? AS at", Instant.EPOCH)
+            assertEquals(listOf(Purchase("milk", Instant.EPOCH)), rows.decode<Purchase>())
+        }
     }
 
     @Test(timeout = 60_000)

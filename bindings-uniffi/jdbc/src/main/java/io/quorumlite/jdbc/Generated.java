@@ -49,5 +49,6 @@ final class Generated {
             "read_leases",
             "database",
             "failure_timeout",
-            "max_cache_bytes");
+            "max_cache_bytes",
+            "start_timeout");
 }

@@ -1,5 +1,6 @@
 package io.quorumlite.jdbc;
 
+import io.quorumlite.Database;
 import io.quorumlite.Node;
 import io.quorumlite.QuorumliteException;
 import io.quorumlite.blocking.Connection;
@@ -13,7 +14,8 @@ import org.sqlite.SQLiteConfig;
 import org.sqlite.jdbc4.JDBC4Connection;
 
 /**
- * sqlite-jdbc's connection to the file of a node. {@code unwrap(Node.class)} returns the node, valid until this closes.
+ * sqlite-jdbc's connection to the file of a database. {@code unwrap(Database.class)} returns that database, and
+ * {@code unwrap(Node.class)} its node. Both are valid until this closes.
  *
  * <p>When BEGIN or COMMIT fails, sqlite-jdbc can stay in manual-commit mode without a transaction, and later statements
  * commit one by one. Such failures are routine in a failover, so the three methods that run them recover.
@@ -31,11 +33,11 @@ public final class QuorumliteConnection extends JDBC4Connection {
         this.anchor = anchor;
     }
 
-    /** Uses the node if there is one, and otherwise the URL. */
-    static QuorumliteConnection open(Settings settings, Node node) throws SQLException {
+    /** Uses the database if there is one, and otherwise the URL. */
+    static QuorumliteConnection open(Settings settings, Database database) throws SQLException {
         AutoCloseable opened = () -> {};
         try {
-            Connection anchor = node == null ? Connection.open(settings.nodeUrl) : Connection.open(node);
+            Connection anchor = database == null ? Connection.open(settings.nodeUrl) : Connection.open(database);
             opened = anchor;
             DatabaseFile file = anchor.file();
             loadExtension(file.getExtension());
@@ -149,11 +151,12 @@ public final class QuorumliteConnection extends JDBC4Connection {
 
     @Override
     public boolean isWrapperFor(Class<?> type) {
-        return type == Node.class || super.isWrapperFor(type);
+        return type == Database.class || type == Node.class || super.isWrapperFor(type);
     }
 
     @Override
     public <T> T unwrap(Class<T> type) {
+        if (type == Database.class) return type.cast(anchor.getDatabase());
         return type == Node.class ? type.cast(anchor.getNode()) : super.unwrap(type);
     }
 }

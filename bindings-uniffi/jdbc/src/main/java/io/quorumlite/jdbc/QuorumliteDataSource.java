@@ -1,16 +1,16 @@
 package io.quorumlite.jdbc;
 
-import io.quorumlite.Node;
+import io.quorumlite.Database;
 import java.sql.SQLException;
 import java.util.Objects;
 import java.util.Properties;
 import org.sqlite.SQLiteConnection;
 import org.sqlite.SQLiteDataSource;
 
-/** sqlite-jdbc's data source, for one node. Options in the URL take precedence over the inherited setters. */
+/** sqlite-jdbc's data source, for one database. Options in the URL take precedence over the inherited setters. */
 public final class QuorumliteDataSource extends SQLiteDataSource {
     private final Properties properties = new Properties();
-    private Node node;
+    private Database database;
 
     /** Creates a source that still needs {@link #setUrl}. */
     public QuorumliteDataSource() {}
@@ -20,10 +20,10 @@ public final class QuorumliteDataSource extends SQLiteDataSource {
         setUrl(url);
     }
 
-    /** Creates a source for a node that the application opens and closes. */
-    public QuorumliteDataSource(Node node) {
+    /** Creates a source for a database of a node that the application opens and closes. */
+    public QuorumliteDataSource(Database database) {
         this(Settings.PREFIX);
-        this.node = Objects.requireNonNull(node);
+        this.database = Objects.requireNonNull(database);
     }
 
     /** Sets an option of later connections. It takes precedence over the URL. */
@@ -33,6 +33,6 @@ public final class QuorumliteDataSource extends SQLiteDataSource {
 
     @Override
     public SQLiteConnection getConnection(String user, String password) throws SQLException {
-        return QuorumliteConnection.open(new Settings(getConfig().toProperties(), getUrl(), properties), node);
+        return QuorumliteConnection.open(new Settings(getConfig().toProperties(), getUrl(), properties), database);
     }
 }

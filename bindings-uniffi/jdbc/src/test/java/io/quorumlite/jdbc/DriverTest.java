@@ -12,8 +12,10 @@ import static org.sqlite.SQLiteErrorCode.SQLITE_CONSTRAINT_PRIMARYKEY;
 import static org.sqlite.SQLiteErrorCode.SQLITE_READONLY;
 import static org.sqlite.SQLiteErrorCode.UNKNOWN_ERROR;
 
+import io.quorumlite.Database;
 import io.quorumlite.Node;
 import io.quorumlite.Rows;
+import io.quorumlite.future.AsyncDatabase;
 import io.quorumlite.future.AsyncLock;
 import io.quorumlite.future.AsyncNode;
 import java.net.ServerSocket;
@@ -113,6 +115,17 @@ class DriverTest {
         db.rollback();
         assertTrue(assertThrows(SQLiteException.class, () -> run(db, lock.getGuard())).getMessage().contains("LOCK_LOST"));
         assertEquals(1, count(db));
+    }
+
+    @Test
+    void aSourceUsesItsDatabase() throws SQLException {
+        AsyncDatabase ann = new AsyncNode(db.unwrap(Node.class)).createDatabase("ann").join();
+        try (Connection connection = new QuorumliteDataSource(ann.unwrap()).getConnection()) {
+            run(connection, "CREATE TABLE t(a); INSERT INTO t VALUES (7)");
+            assertEquals("ann", connection.unwrap(Database.class).getName());
+        }
+        assertEquals(7, ann.queryValue(Long.class, "SELECT a FROM t").join());
+        assertEquals(0, count(db));
     }
 
     @Test

@@ -1,9 +1,11 @@
 package io.quorumlite.blocking
 
+import io.quorumlite.Database
 import io.quorumlite.Direct
 import io.quorumlite.Node
 import io.quorumlite.QuorumliteException
 import io.quorumlite.StatementInfo
+import io.quorumlite.closedError
 import io.quorumlite.extensionPath
 import io.quorumlite.ffi.DirectReply
 import io.quorumlite.ffi.DirectRequest
@@ -27,12 +29,15 @@ import java.util.concurrent.atomic.AtomicBoolean
  * Calls throw [QuorumliteException]. Parameters are bound by SQLite's index, also if they have names;
  * [io.quorumlite.Statement] lists their types.
  */
-public class Connection private constructor(private val native: NativeConnection, own: Node?) : AutoCloseable {
+public class Connection private constructor(private val native: NativeConnection, private val given: Database?) : AutoCloseable {
     private val direct = Direct(native.directKey(), native)
     private val closed = AtomicBoolean()
 
-    /** The node, for use until this connection closes. Closing a node opened by URL has no effect on connections. */
-    public val node: Node by lazy { own ?: Node(mapErrors { native.node() }) }
+    /** The database, for use until this connection closes. */
+    public val database: Database by lazy { given ?: Node(mapErrors { native.node() }) }
+
+    /** The node of [database]. Closing a node opened by URL has no effect on connections. */
+    public val node: Node get() = database.node
 
     /** Whether [close] was called. */
     public val isClosed: Boolean get() = closed.get()
@@ -49,7 +54,9 @@ public class Connection private constructor(private val native: NativeConnection
     @JvmOverloads
     public fun execute(sql: String, params: Array<out Any?> = emptyArray()): Cursor {
         val statement = Statement(text(sql, "sql"), positional(params.asList()))
-        return Cursor(this, call(DirectRequest.Execute(statement)) as DirectReply.Batch)
+        val request = DirectRequest.Execute(statement)
+        val reply = if (given == null) call(request) else given.tracer.trace({ sql }) { call(request) }
+        return Cursor(this, reply as DirectReply.Batch)
     }
 
     /** How another copy of SQLite, such as sqlite-jdbc's, uses this database for as long as this connection is open. */
@@ -66,9 +73,7 @@ public class Connection private constructor(private val native: NativeConnection
     }
 
     internal fun checkOpen() {
-        if (isClosed) {
-            throw QuorumliteException.Closed("the connection is closed: open another one", "CLOSED", false, null, null)
-        }
+        if (isClosed) throw closedError("the connection is closed: open another one")
     }
 
     private fun call(request: DirectRequest): DirectReply {
@@ -92,11 +97,11 @@ public class Connection private constructor(private val native: NativeConnection
             return Connection(mapErrors { openConnection(checked, settings) }, null)
         }
 
-        /** Connects to a node that the application has opened and will close. */
+        /** Connects to a database of a node that the application has opened and will close. */
         @JvmStatic
         @JvmOverloads
-        public fun open(node: Node, settings: Map<String, Boolean> = emptyMap()): Connection =
-            Connection(mapErrors { node.open().connection(settings) }, node)
+        public fun open(database: Database, settings: Map<String, Boolean> = emptyMap()): Connection =
+            Connection(mapErrors { database.open().connection(settings) }, database)
     }
 }
 

@@ -1,6 +1,6 @@
 package io.quorumlite.blocking
 
-import io.quorumlite.Node
+import io.quorumlite.Database
 import io.quorumlite.QuorumliteException
 import io.quorumlite.ffi.Cancellation
 import io.quorumlite.ffi.WrittenTables
@@ -9,13 +9,13 @@ import java.util.function.Predicate
 import kotlin.concurrent.thread
 
 /**
- * Reports the tables that any node writes from now on, for libraries that run their own queries
- * again. Applications use [Node.watch].
+ * Reports the tables of a database that any node writes from now on, for libraries that run their own queries
+ * again. Applications use [Database.watch].
  *
  * @param onWrite called on a background thread when [poll] may have something to report, at most
  *   100 times a second. Its exceptions go to the handler for uncaught exceptions.
  */
-public class TableWatcher(private val node: Node, private val onWrite: Runnable) : AutoCloseable {
+public class TableWatcher(private val database: Database, private val onWrite: Runnable) : AutoCloseable {
     @Volatile private var isClosed = false
     private val cancellation = Cancellation()
 
@@ -47,7 +47,7 @@ public class TableWatcher(private val node: Node, private val onWrite: Runnable)
 
     private fun watch() {
         var seen = reported
-        while (!isClosed && !node.isClosed) {
+        while (!isClosed && !database.node.isClosed) {
             val written = find(seen, cancellation)
             Thread.sleep(if (written == null && !isClosed) RETRY_MILLIS else COALESCE_MILLIS)
             seen = written?.index ?: continue
@@ -62,7 +62,7 @@ public class TableWatcher(private val node: Node, private val onWrite: Runnable)
     /** Null after a cancellation or an error. Queries report a lasting error to the application. */
     private fun find(after: ULong?, wait: Cancellation?): WrittenTables? =
         try {
-            mapErrors { node.open().writtenTables(after, wait) }
+            mapErrors { database.open().writtenTables(after, wait) }
         } catch (_: QuorumliteException) {
             null
         }

@@ -12,7 +12,7 @@ import java.util.function.Consumer
 import java.util.function.Function
 import kotlinx.coroutines.*
 
-/** The Java API of [Feed]: see [AsyncNode.feed]. */
+/** The Java API of [Feed]: see [AsyncDatabase.feed]. */
 public class AsyncFeed internal constructor(private val feed: Feed, private val calls: CoroutineScope) : AutoCloseable {
 
     /**

@@ -12,160 +12,8 @@ import java.util.function.Consumer
 import java.util.function.Function
 import kotlinx.coroutines.*
 
-/**
- * The Java API of [Node], with a [CompletableFuture] for each suspending call.
- *
- * Futures fail with [io.quorumlite.QuorumliteException] or [IllegalArgumentException]. `cancel` and
- * `orTimeout` stop a read, but a cancelled write **may still be applied**. Cancelling a derived future
- * (`thenApply`) does not affect the call. Concurrent calls are unordered. A chained stage may block
- * on another future. A null or omitted duration has the same default as in [Node].
- *
- * Each method links to its Kotlin counterpart, which lists the errors. `join` wraps them in a
- * `CompletionException`.
- *
- * @property node the underlying Kotlin node.
- */
-public class AsyncNode(public val node: Node) : AutoCloseable {
-
-    /**
-     * Runs one write, with positional parameters: see [Node.execute].
-     *
-     * ```java
-     * long id = node.execute("INSERT INTO person(name) VALUES (?)", "ann").join().getLastInsertRowid();
-     * ```
-     */
-    public fun execute(sql: String, vararg params: Any?): CompletableFuture<ExecuteResult> =
-        execute(Statement(sql, params.asList()))
-
-    /** Takes a [Statement], which may have named parameters. */
-    @JvmOverloads
-    public fun execute(statement: Statement, options: WriteOptions = WriteOptions()): CompletableFuture<ExecuteResult> =
-        calls.promise { node.execute(statement, options.timeout.toKotlin(), options.key) }
-
-    /**
-     * Runs several statements as one write, all or nothing, with a result for each. See [Node.executeBatch].
-     *
-     * ```java
-     * String insert = "INSERT INTO person(name) VALUES (?)";
-     * node.executeBatch(List.of(new Statement(insert, "ann"), new Statement(insert, "bob"))).join();
-     * ```
-     */
-    @JvmOverloads
-    public fun executeBatch(statements: List<Statement>, options: WriteOptions = WriteOptions()): CompletableFuture<List<ExecuteResult>> =
-        calls.promise { node.executeBatch(statements, options.timeout.toKotlin(), options.key) }
-
-    /**
-     * Queues a write: see [Node.enqueue]. Await this future before the next call to keep their order.
-     *
-     * ```java
-     * node.enqueue("INSERT INTO person(name) VALUES (?)", "ann").join();
-     * node.flush().join();
-     * ```
-     */
-    public fun enqueue(sql: String, vararg params: Any?): CompletableFuture<AsyncQueuedWrite> =
-        enqueue(Statement(sql, params.asList()))
-
-    /** Takes a [Statement], which may have named parameters. */
-    @JvmOverloads
-    public fun enqueue(statement: Statement, options: WriteOptions = WriteOptions()): CompletableFuture<AsyncQueuedWrite> =
-        calls.promise { node.enqueue(statement, options.timeout.toKotlin(), options.key).let { AsyncQueuedWrite(it, calls) } }
-
-    /**
-     * Runs a query, with positional parameters. The result is limited to 64 MiB. See [Node.query].
-     *
-     * ```java
-     * for (Row row : node.query("SELECT name FROM person WHERE id = ?", 1).join()) {
-     *     System.out.println(row.get("name"));
-     * }
-     * ```
-     */
-    public fun query(sql: String, vararg params: Any?): CompletableFuture<Rows> =
-        query(Statement(sql, params.asList()))
-
-    /** Takes a [Statement], which may have named parameters. */
-    @JvmOverloads
-    public fun query(statement: Statement, options: ReadOptions = ReadOptions()): CompletableFuture<Rows> =
-        calls.promise { node.query(statement, options.consistency, options.maxStaleness.toKotlin(), options.timeout.toKotlin()) }
-
-    /**
-     * Calls [each] for every row of a result of any size: see [Node.queryStream]. An exception from
-     * it stops the read and fails the future.
-     *
-     * ```java
-     * node.queryStream(new Statement("SELECT name FROM person"), row -> System.out.println(row.get("name"))).join();
-     * ```
-     */
-    @JvmOverloads
-    public fun queryStream(statement: Statement, options: ReadOptions = ReadOptions(), each: Consumer<Row>): CompletableFuture<Void?> =
-        calls.completion { node.queryStream(statement, options.consistency, options.maxStaleness.toKotlin(), options.timeout.toKotlin(), null).streamTo(each) }
-
-    /**
-     * Calls [listener] with each result of a live query, one at a time: see [Node.watch]. It may block. Cancel
-     * the future to stop. The future fails if the query fails, [listener] throws or the node closes.
-     *
-     * ```java
-     * var watching = node.watch(new Statement("SELECT name FROM person"), rows -> System.out.println(rows.size()));
-     * // Later:
-     * watching.cancel(false);
-     * ```
-     */
-    public fun watch(statement: Statement, listener: Consumer<Rows>): CompletableFuture<Void?> =
-        calls.completion { node.watch(statement).deliverTo(listener) }
-
-    /**
-     * Runs [work] in a transaction, commits when its stage completes, and returns the stage's
-     * value: see [Node.transaction]. **[work] may run more than once.** It may block on `join`. An
-     * exception, a failed stage or cancellation before the commit rolls back.
-     *
-     * ```java
-     * node.transaction(tx -> {
-     *     long balance = tx.query("SELECT balance FROM account WHERE id = 1").join().get(0).getLong(0);
-     *     return tx.execute("UPDATE account SET balance = ? WHERE id = 1", balance - 30);
-     * }).join();
-     * ```
-     */
-    @JvmOverloads
-    public fun <T> transaction(options: TransactionOptions = TransactionOptions(), work: Function<AsyncTransaction, out CompletionStage<T>>): CompletableFuture<T> =
-        calls.promise(CoroutineStart.DEFAULT) { node.transaction(options.retries, options.readOnly, options.consistency, options.mode, options.timeout.toKotlin(), options.idleTimeout.toKotlin(), options.totalTimeout.toKotlin(), options.key, { runWork(it, work) }) }
-
-    /**
-     * Opens a SQLite-style connection, which accepts BEGIN and COMMIT as SQL: see [Node.session].
-     *
-     * ```java
-     * try (AsyncSession session = node.session()) {
-     *     session.execute("BEGIN").join();
-     *     session.execute("INSERT INTO person(name) VALUES (?)", "ann").join();
-     *     session.execute("COMMIT").join();
-     * }
-     * ```
-     */
-    @JvmOverloads
-    public fun session(options: SessionOptions = SessionOptions()): AsyncSession =
-        node.session(options.consistency, options.timeout.toKotlin(), options.idleTimeout.toKotlin(), options.totalTimeout.toKotlin(), options.after, options.transactionMode, options.lossyText).let { AsyncSession(it, calls) }
-
-    /**
-     * Writes an online backup to a file: see [Node.backup].
-     *
-     * ```java
-     * long bytes = node.backup("backup.db", new BackupOptions().overwrite(true)).join().getBytes();
-     * ```
-     */
-    @JvmOverloads
-    public fun backup(path: String, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
-        calls.promise { node.backup(path, options.format, options.overwrite, options.vacuum, options.compress, options.after, { options.progress?.accept(it) }) }
-
-    /**
-     * Writes a backup to a stream, which may block, and is flushed and left open. The backup is
-     * first built and verified in the data directory. The output is complete only if this call
-     * returns. @param format The file format; a SQLite file by default. @param vacuum Runs
-     * `VACUUM` on the copy to remove free pages. This needs disk space for two copies. @param
-     * compress Compresses with gzip. `Node.load`, `Config.importFile` and
-     * `Node.executeScriptFile` accept compressed files. @param after Waits until this log index
-     * is applied, for example that of a write made on another node. See [Node.backup].
-     */
-    @JvmOverloads
-    public fun backup(to: OutputStream, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
-        calls.promise { node.backup(to, options.format, options.vacuum, options.compress, options.after, { options.progress?.accept(it) }) }
+/** The Java API of [Node]. It is also its own [AsyncDatabase], whose notes apply to all its calls. */
+public class AsyncNode(private val node: Node) : AsyncDatabase(node), AutoCloseable {
 
     /**
      * The names of the node's databases: first `main`, and then the others, sorted. A device
@@ -182,27 +30,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
      */
     public fun dropDatabase(name: String): CompletableFuture<Void?> =
         calls.completion { node.dropDatabase(name) }
-
-    /**
-     * Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.
-     * See [Node.dropFeed].
-     */
-    public fun dropFeed(name: String): CompletableFuture<Void?> =
-        calls.completion { node.dropFeed(name) }
-
-    /**
-     * Lets a cluster that was restored from a backup send the webhook of the feed `name`. See
-     * [Node.resumeFeed].
-     */
-    public fun resumeFeed(name: String): CompletableFuture<Void?> =
-        calls.completion { node.resumeFeed(name) }
-
-    /**
-     * Lists the feeds of this handle's database by name. The answer is as fresh as this
-     * handle's reads. See [Node.feeds].
-     */
-    public fun feeds(): CompletableFuture<List<FeedInfo>> =
-        calls.promise { node.feeds() }
 
     /**
      * Disconnects the node from its cluster until `Node.resume`, for example while a mobile
@@ -302,9 +129,10 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
 
     /**
      * Returns a value for the option `Config.token`, with which one device can replicate
-     * `databases`, and learns nothing about others. By default that is only this handle's
-     * database. In a name, `*` stands for any text, and never matches `main`. The cluster keeps
-     * only the token's hash, so it cannot be shown again. See [Node.issueToken].
+     * `databases`, and learns nothing about others. By default that is only the database that
+     * this node was opened with. In a name, `*` stands for any text, and never matches `main`.
+     * The cluster keeps only the token's hash, so it cannot be shown again. See
+     * [Node.issueToken].
      */
     @JvmOverloads
     public fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null, databases: List<String>? = null): CompletableFuture<String> =
@@ -326,49 +154,37 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         calls.promise { node.tokens() }
 
     /**
-     * Waits until every write queued so far for this database has succeeded or failed. See
-     * [Node.flush].
+     * Returns the database [name], which works until the node is closed. See docs/databases.md.
+     * See [Node.database].
      */
-    @JvmOverloads
-    public fun flush(timeout: Duration? = null): CompletableFuture<Void?> =
-        calls.completion { node.flush(timeout.toKotlin()) }
+    public fun database(name: String): CompletableFuture<AsyncDatabase> =
+        calls.promise { node.database(name).let { AsyncDatabase(it) } }
 
-    /** The durable outbox of this node's directory. See [Node.outbox]. */
-    public fun outbox(): AsyncOutbox =
-        node.outbox.let { AsyncOutbox(it, calls) }
+    /** Creates a database on all nodes, and returns it. See [Node.createDatabase]. */
+    @JvmOverloads
+    public fun createDatabase(name: String, migrations: List<Migration> = emptyList()): CompletableFuture<AsyncDatabase> =
+        calls.promise { node.createDatabase(name, migrations).let { AsyncDatabase(it) } }
+
+    /** Creates a database with the migration files in a folder. See [Node.createDatabase]. */
+    public fun createDatabase(name: String, folder: String): CompletableFuture<AsyncDatabase> =
+        calls.promise { node.createDatabase(name, folder).let { AsyncDatabase(it) } }
 
     /**
-     * Runs an SQL script: see [Node.executeScript].
-     *
-     * ```java
-     * node.executeScript("CREATE TABLE tag(name TEXT); INSERT INTO tag VALUES ('new');").join();
-     * ```
+     * Applies [migrations] to all databases that match [pattern], and returns how many had
+     * pending ones. After a crash or an error, calling this again continues with those that are
+     * left. See [Node.migrateDatabases].
      */
     @JvmOverloads
-    public fun executeScript(script: String, timeout: Duration? = null): CompletableFuture<ScriptSummary> =
-        calls.promise { node.executeScript(script, timeout.toKotlin()) }
+    public fun migrateDatabases(pattern: String, migrations: List<Migration>, progress: Consumer<MigrationProgress>? = null): CompletableFuture<Int> =
+        calls.promise { node.migrateDatabases(pattern, migrations, { progress?.accept(it) }) }
 
-    /** Runs a script file of any size. See [Node.executeScriptFile]. */
+    /**
+     * Applies the migration files in a folder to all databases that match [pattern]. See
+     * [Node.migrateDatabases].
+     */
     @JvmOverloads
-    public fun executeScriptFile(path: String, timeout: Duration? = null): CompletableFuture<ScriptSummary> =
-        calls.promise { node.executeScriptFile(path, timeout.toKotlin()) }
-
-    /**
-     * Replaces the database on all nodes with an SQLite file: see [Node.load].
-     *
-     * ```java
-     * node.load("backup.db").join();
-     * ```
-     */
-    public fun load(path: String): CompletableFuture<BackupSummary> =
-        calls.promise { node.load(path) }
-
-    /**
-     * Loads an SQLite file from a stream, which may block and is left open. The stream is first
-     * copied to the data directory, so a read error changes nothing. See [Node.load].
-     */
-    public fun load(from: InputStream): CompletableFuture<BackupSummary> =
-        calls.promise { node.load(from) }
+    public fun migrateDatabases(pattern: String, folder: String, progress: Consumer<MigrationProgress>? = null): CompletableFuture<Int> =
+        calls.promise { node.migrateDatabases(pattern, folder, { progress?.accept(it) }) }
 
     /**
      * Whether this process runs the node, as opposed to calling the process that does. See
@@ -386,30 +202,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
      */
     public fun status(): Status =
         node.status()
-
-    /**
-     * Creates the feed [name], which records each later change until it is acknowledged. Does
-     * nothing if the feed exists with the same definition, so every instance may call it at
-     * start. See [Node.createFeed].
-     */
-    @JvmOverloads
-    public fun createFeed(name: String, options: FeedOptions = FeedOptions()): CompletableFuture<Void?> =
-        calls.completion { node.createFeed(name, options.tables, options.snapshot, options.maxBytes, options.webhook, options.databases) }
-
-    /**
-     * Opens a consumer, which starts after the last acknowledgement: see [Node.feed].
-     *
-     * ```java
-     * node.createFeed("audit").join();
-     * AsyncFeed feed = node.feed("audit").join();
-     * feed.listen(commit -> {
-     *     System.out.println(commit.getChanges());
-     *     feed.ack(commit.getPosition()).join();
-     * }).join();
-     * ```
-     */
-    public fun feed(name: String): CompletableFuture<AsyncFeed> =
-        calls.promise<AsyncFeed>(abandoned = { it.close() }) { node.feed(name).let { AsyncFeed(it, calls) } }
 
     /**
      * Waits for a cluster-wide lock: see [Node.lock]. After a cancellation the lock is not held.
@@ -439,50 +231,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         calls.completion { node.watchLock(name).deliverTo(listener) }
 
     /**
-     * Applies a folder's migration files, named like `0001_people.sql`: see [Node.migrate].
-     *
-     * ```java
-     * List<Long> applied = node.migrate("migrations").join().getApplied();
-     * ```
-     */
-    @JvmOverloads
-    public fun migrate(migrations: List<Migration>, dryRun: Boolean = false, timeout: Duration? = null): CompletableFuture<MigrationReport> =
-        calls.promise { node.migrate(migrations, dryRun, timeout.toKotlin()) }
-
-    /**
-     * Applies the migration files in a folder, named like `0001_people.sql`. See
-     * [Node.migrate].
-     */
-    @JvmOverloads
-    public fun migrate(folder: String, dryRun: Boolean = false, timeout: Duration? = null): CompletableFuture<MigrationReport> =
-        calls.promise { node.migrate(folder, dryRun, timeout.toKotlin()) }
-
-    /**
-     * Returns a handle whose SQL, live queries, feeds, keys, migrations and backups use the
-     * database [name]. Its other methods act on the node. It is cheap, need not be closed, and
-     * works until the node is. See docs/databases.md. See [Node.database].
-     */
-    public fun database(name: String): CompletableFuture<AsyncNode> =
-        calls.promise { node.database(name).let { AsyncNode(it) } }
-
-    /**
-     * Creates a database on all nodes, and returns a handle on it, as [database] does. See
-     * [Node.createDatabase].
-     */
-    @JvmOverloads
-    public fun createDatabase(name: String, migrations: String? = null): CompletableFuture<AsyncNode> =
-        calls.promise { node.createDatabase(name, migrations).let { AsyncNode(it) } }
-
-    /**
-     * Applies a folder of [migrations] to all databases that match [pattern], and returns how
-     * many had pending ones. After a crash or an error, calling this again continues with those
-     * that are left. See [Node.migrateDatabases].
-     */
-    @JvmOverloads
-    public fun migrateDatabases(pattern: String, migrations: String, progress: Consumer<MigrationProgress>? = null): CompletableFuture<Int> =
-        calls.promise { node.migrateDatabases(pattern, migrations, { progress?.accept(it) }) }
-
-    /**
      * Returns this node's metrics in Prometheus's text format; never waits. See
      * [Node.metricsText].
      */
@@ -509,6 +257,16 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     override fun close(): Unit =
         node.close()
 
+    /** The underlying Kotlin node. */
+    override fun unwrap(): Node = node
+
+    /**
+     * Calls [hook] after each statement, or stops with null: see [Node.onStatement]. It runs before the statement's
+     * future completes, and possibly on another thread than the caller's.
+     */
+    public fun onStatement(hook: Consumer<StatementEvent>?): Unit =
+        if (hook == null) node.onStatement(null) else node.onStatement { hook.accept(it) }
+
     /**
      * Calls [listener] with each event from now on, until the node closes or the future is cancelled. It may block.
      *
@@ -525,8 +283,6 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
 
     /** Factory methods. */
     public companion object {
-        private val calls = newScope()
-
         /**
          * Opens a node: see [ConfigBuilder]. Cancellation closes the partly opened node. See [Quorumlite.open].
          *
@@ -542,7 +298,7 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
             // The first call loads the native library, which must not block the caller.
             calls.promise(CoroutineStart.DEFAULT, { it.shutdown() }) { AsyncNode(Quorumlite.open(config)) }
 
-        /** Opens a standalone node. */
+        /** Opens a standalone node in a directory, or the node that a `quorumlite:` URL describes. */
         @JvmStatic public fun open(dir: String): CompletableFuture<AsyncNode> = open(Config(dir))
 
         /** Checks a data directory that no node has open, and changes nothing. See [Quorumlite.check]. */
@@ -560,7 +316,7 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
         public fun startLogging(level: LogLevel, callback: Consumer<LogRecord>): Unit =
             Quorumlite.startLogging(level, callback::accept)
 
-        /** A migration that runs [work] as [transaction] does, so possibly more than once. */
+        /** A migration that runs [work] as [AsyncDatabase.transaction] does, so possibly more than once. */
         @JvmStatic
         @JvmOverloads
         public fun <T> migration(

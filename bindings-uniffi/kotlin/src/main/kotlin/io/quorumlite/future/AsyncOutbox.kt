@@ -12,7 +12,7 @@ import java.util.function.Consumer
 import java.util.function.Function
 import kotlinx.coroutines.*
 
-/** The Java API of [Outbox]: see [AsyncNode.outbox]. Await each addition before the next to keep their order. */
+/** The Java API of [Outbox]: see [AsyncDatabase.outbox]. Await each addition before the next to keep their order. */
 public class AsyncOutbox internal constructor(private val outbox: Outbox, private val calls: CoroutineScope) {
 
     /**

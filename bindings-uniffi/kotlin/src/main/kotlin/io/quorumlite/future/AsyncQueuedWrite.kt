@@ -12,7 +12,7 @@ import java.util.function.Consumer
 import java.util.function.Function
 import kotlinx.coroutines.*
 
-/** The Java API of [QueuedWrite]: see [AsyncNode.enqueue]. */
+/** The Java API of [QueuedWrite]: see [AsyncDatabase.enqueue]. */
 public class AsyncQueuedWrite internal constructor(private val queuedWrite: QueuedWrite, private val calls: CoroutineScope) {
 
     /**

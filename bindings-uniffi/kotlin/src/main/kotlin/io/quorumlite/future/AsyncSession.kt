@@ -13,7 +13,7 @@ import java.util.function.Function
 import kotlinx.coroutines.*
 
 /**
- * The Java API of [Session]: see [AsyncNode.session]. Await each statement (`join`, `thenCompose`)
+ * The Java API of [Session]: see [AsyncDatabase.session]. Await each statement (`join`, `thenCompose`)
  * before the next. Cancelling a statement rolls back the open transaction.
  */
 public class AsyncSession internal constructor(private val session: Session, private val calls: CoroutineScope) : AutoCloseable {

@@ -13,10 +13,13 @@ import java.util.function.Function
 import kotlinx.coroutines.*
 
 /**
- * The Java API of [Transaction]: see [AsyncNode.transaction]. Await each statement (`join`,
+ * The Java API of [Transaction]: see [AsyncDatabase.transaction]. Await each statement (`join`,
  * `thenCompose`) before the next. Cancelling a statement aborts the transaction.
  */
 public class AsyncTransaction internal constructor(private val transaction: Transaction, private val calls: CoroutineScope) {
+
+    /** The name of its database. See [Transaction.database]. */
+    public val database: String get() = transaction.database
 
     /**
      * The log index of the commit; null before it. Keep the transaction to read it afterwards.
@@ -31,6 +34,17 @@ public class AsyncTransaction internal constructor(private val transaction: Tran
     /** Takes a [Statement], which may have named parameters. */
     public fun query(statement: Statement): CompletableFuture<Rows> =
         calls.promise { transaction.query(statement) }
+
+    /**
+     * Runs a query and returns its first row, or null if there is none. See
+     * [Transaction.queryOne].
+     */
+    public fun queryOne(sql: String, vararg params: Any?): CompletableFuture<Row?> =
+        queryOne(Statement(sql, params.asList()))
+
+    /** Takes a [Statement], which may have named parameters. */
+    public fun queryOne(statement: Statement): CompletableFuture<Row?> =
+        calls.promise { transaction.queryOne(statement) }
 
     /**
      * Calls [each] for every row of a result of any size: see [Transaction.queryStream].
@@ -54,6 +68,14 @@ public class AsyncTransaction internal constructor(private val transaction: Tran
         calls.promise { transaction.executeBatch(statements) }
 
     /**
+     * Runs [sql] once with each of [rows] as its parameters, atomically. It takes the write
+     * lock. The result has the total of the changed rows, and no rows. See
+     * [Transaction.executeMany].
+     */
+    public fun executeMany(sql: String, rows: Iterable<Any>): CompletableFuture<TransactionResult> =
+        calls.promise { transaction.executeMany(sql, rows) }
+
+    /**
      * Runs [work] in a savepoint and returns its result. An error or cancellation rolls back to
      * the savepoint and is rethrown; catch it to continue the transaction. Savepoints may nest
      * but must not run concurrently. See [Transaction.savepoint].
@@ -61,4 +83,14 @@ public class AsyncTransaction internal constructor(private val transaction: Tran
     public fun <T> savepoint(work: Function<AsyncTransaction, out CompletionStage<T>>): CompletableFuture<T> =
         calls.promise { transaction.savepoint({ runWork(it, work) }) }
 
+    /**
+     * Returns the first column of the first row as [type], or null if that is NULL or there is no row. See
+     * [Transaction.queryValue].
+     */
+    public fun <T : Any> queryValue(type: Class<T>, sql: String, vararg params: Any?): CompletableFuture<T?> =
+        queryValue(type, Statement(sql, params.asList()))
+
+    /** Takes a [Statement], which may have named parameters. */
+    public fun <T : Any> queryValue(type: Class<T>, statement: Statement): CompletableFuture<T?> =
+        calls.firstValue(queryOne(statement), type)
 }

@@ -86,8 +86,8 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(role = value) }
 
     /**
-     * How long opening waits for the node to join and be ready, and the default timeout of
-     * every call. The default is 10 seconds and the maximum is one day.
+     * The default timeout of every call. It also limits opening, unless `startTimeout` applies.
+     * The default is 10 seconds and the maximum is one day.
      */
     public fun timeout(value: Duration): ConfigBuilder =
         apply { config = config.copy(timeout = value.toKotlinDuration()) }
@@ -334,4 +334,11 @@ public class ConfigBuilder(dir: String) {
      */
     public fun maxCacheBytes(value: Long): ConfigBuilder =
         apply { config = config.copy(maxCacheBytes = value) }
+
+    /**
+     * How long the first start of a member waits for its `peers`, or until it has joined the
+     * cluster at `join`. The default is 60 seconds and the maximum is one day.
+     */
+    public fun startTimeout(value: Duration): ConfigBuilder =
+        apply { config = config.copy(startTimeout = value.toKotlinDuration()) }
 }

@@ -2,6 +2,8 @@
 
 package io.quorumlite.future
 
+import io.quorumlite.Enclosing
+import io.quorumlite.Row
 import io.quorumlite.Transaction
 import java.util.concurrent.CompletableFuture
 import java.util.concurrent.CompletionException
@@ -10,6 +12,7 @@ import java.util.concurrent.ExecutionException
 import java.util.concurrent.ForkJoinPool
 import java.util.function.Consumer
 import java.util.function.Function
+import kotlin.coroutines.EmptyCoroutineContext
 import kotlin.time.Duration
 import kotlin.time.toKotlinDuration
 import kotlinx.coroutines.CoroutineScope
@@ -43,6 +46,12 @@ private val threads =
 /** A scope whose calls fail independently and can be cancelled together. */
 internal fun newScope(): CoroutineScope = CoroutineScope(threads + SupervisorJob())
 
+/** The scope of all calls outside transactions. */
+internal val calls: CoroutineScope = newScope()
+
+/** Set while a thread runs the function of a transaction, because Java code has no coroutine context. */
+private val enclosingOnThread = ThreadLocal<Enclosing?>()
+
 /**
  * Runs [call]. Completing the future externally cancels it; a late result goes to [abandoned]. By
  * default it starts on the caller's thread, to copy arguments before the caller can change them.
@@ -54,7 +63,7 @@ internal fun <T> CoroutineScope.promise(
 ): CompletableFuture<T> {
     val future = CompletableFuture<T>()
     val job =
-        launch(start = start) {
+        launch(enclosingOnThread.get() ?: EmptyCoroutineContext, start) {
             try {
                 val value = call()
                 if (!future.complete(value)) abandoned(value)
@@ -72,6 +81,10 @@ internal fun CoroutineScope.completion(call: suspend () -> Unit): CompletableFut
     null
 }
 
+/** The first column of [row]. Cancelling it cancels the query. */
+internal fun <T : Any> CoroutineScope.firstValue(row: CompletableFuture<Row?>, type: Class<T>): CompletableFuture<T?> =
+    promise<T?> { row.await()?.get(0, type) }
+
 /** Calls [listener] for each value. Listeners may block on I/O, so they do not run on [threads]. */
 internal suspend fun <T> Flow<T>.deliverTo(listener: Consumer<T>): Unit =
     withContext(Dispatchers.IO) { collect { listener.accept(it) } }
@@ -85,14 +98,17 @@ internal suspend fun <T> Flow<T>.streamTo(each: Consumer<T>) {
 internal fun java.time.Duration?.toKotlin(): Duration? = this?.toKotlinDuration()
 
 /** Awaits a callback. Unwraps exceptions from `join` and `get`, so that conflicts are retried. */
-internal suspend fun <A, T> Function<A, out CompletionStage<T>>.await(argument: A): T {
+internal suspend fun <A, T> Function<A, out CompletionStage<T>>.await(argument: A, enclosing: Enclosing?): T {
     val stage =
         try {
+            enclosingOnThread.set(enclosing)
             apply(argument)
         } catch (e: CompletionException) {
             throw e.cause ?: e
         } catch (e: ExecutionException) {
             throw e.cause ?: e
+        } finally {
+            enclosingOnThread.remove()
         }
     return stage.await()
 }
@@ -102,14 +118,15 @@ internal suspend fun <A, T> Function<A, out CompletionStage<T>>.await(argument: 
  * Cancellation stops its statements, including one that it is blocked on.
  */
 internal suspend fun <T> runWork(tx: Transaction, work: Function<AsyncTransaction, out CompletionStage<T>>): T {
-    val calls = newScope()
+    val statements = newScope()
+    val enclosing = currentCoroutineContext()[Enclosing]
     try {
         // A separate coroutine, so that this one can react to cancellation while `work` blocks.
-        val done = newScope().promise(CoroutineStart.DEFAULT) { runCatching { work.await(AsyncTransaction(tx, calls)) } }
+        val done = calls.promise(CoroutineStart.DEFAULT) { runCatching { work.await(AsyncTransaction(tx, statements), enclosing) } }
         val result = done.await()
-        calls.coroutineContext.job.children.toList().joinAll()
+        statements.coroutineContext.job.children.toList().joinAll()
         return result.getOrThrow()
     } finally {
-        if (!currentCoroutineContext().isActive) calls.cancel()
+        if (!currentCoroutineContext().isActive) statements.cancel()
     }
 }

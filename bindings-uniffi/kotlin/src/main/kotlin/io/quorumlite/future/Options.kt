@@ -13,7 +13,7 @@ import java.util.function.Function
 import kotlinx.coroutines.*
 
 
-/** Options for [AsyncNode.execute]. Each method returns a modified copy. */
+/** Options for [AsyncDatabase.execute]. Each method returns a modified copy. */
 public class WriteOptions private constructor(
     internal val timeout: Duration?,
     internal val key: String?,
@@ -38,7 +38,7 @@ public class WriteOptions private constructor(
         WriteOptions(timeout, key)
 }
 
-/** Options for [AsyncNode.query]. Each method returns a modified copy. */
+/** Options for [AsyncDatabase.query]. Each method returns a modified copy. */
 public class ReadOptions private constructor(
     internal val consistency: Consistency?,
     internal val maxStaleness: Duration?,
@@ -69,7 +69,7 @@ public class ReadOptions private constructor(
         ReadOptions(consistency, maxStaleness, timeout)
 }
 
-/** Options for [AsyncNode.createFeed]. Each method returns a modified copy. */
+/** Options for [AsyncDatabase.createFeed]. Each method returns a modified copy. */
 public class FeedOptions private constructor(
     internal val tables: List<String>?,
     internal val snapshot: Boolean,
@@ -97,7 +97,7 @@ public class FeedOptions private constructor(
 
     /**
      * Sets `webhook`: where the cluster sends the changes. Without it, consume them with
-     * [AsyncNode.feed].
+     * [AsyncDatabase.feed].
      */
     public fun webhook(webhook: Webhook): FeedOptions =
         FeedOptions(tables, snapshot, maxBytes, webhook, databases)
@@ -110,7 +110,7 @@ public class FeedOptions private constructor(
         FeedOptions(tables, snapshot, maxBytes, webhook, databases.toList())
 }
 
-/** Options for [AsyncNode.transaction]. Each method returns a modified copy. */
+/** Options for [AsyncDatabase.transaction]. Each method returns a modified copy. */
 public class TransactionOptions private constructor(
     internal val retries: Int?,
     internal val readOnly: Boolean,
@@ -128,7 +128,10 @@ public class TransactionOptions private constructor(
     public fun retries(retries: Int): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 
-    /** Sets `readOnly`: Allows only reads, all from one snapshot. */
+    /**
+     * Sets `readOnly`: Allows only reads, all from one snapshot. Such a transaction never takes
+     * the write lock.
+     */
     public fun readOnly(readOnly: Boolean): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 
@@ -140,8 +143,8 @@ public class TransactionOptions private constructor(
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 
     /**
-     * Sets `mode`: When to take the write lock; `OPTIMISTIC` by default. A retry after two
-     * conflicts uses `IMMEDIATE`.
+     * Sets `mode`: When to take the write lock. The default is `IMMEDIATE`, or `OPTIMISTIC` on
+     * a dial-out replica. A retry after two conflicts always takes the lock at once.
      */
     public fun mode(mode: TransactionMode): TransactionOptions =
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
@@ -169,7 +172,7 @@ public class TransactionOptions private constructor(
         TransactionOptions(retries, readOnly, consistency, mode, timeout, idleTimeout, totalTimeout, key)
 }
 
-/** Options for [AsyncNode.session]. Each method returns a modified copy. */
+/** Options for [AsyncDatabase.session]. Each method returns a modified copy. */
 public class SessionOptions private constructor(
     internal val consistency: Consistency?,
     internal val timeout: Duration?,
@@ -244,7 +247,7 @@ public class LockOptions private constructor(
         LockOptions(ttl, timeout)
 }
 
-/** Options for [AsyncNode.backup]. Each method returns a modified copy. */
+/** Options for [AsyncDatabase.backup]. Each method returns a modified copy. */
 public class BackupOptions private constructor(
     internal val format: BackupFormat?,
     internal val overwrite: Boolean,
@@ -275,8 +278,8 @@ public class BackupOptions private constructor(
         BackupOptions(format, overwrite, vacuum, compress, after, progress)
 
     /**
-     * Sets `compress`: Compresses with gzip. `Node.load`, `Config.importFile` and
-     * `Node.executeScriptFile` accept compressed files.
+     * Sets `compress`: Compresses with gzip. `Database.load`, `Config.importFile` and
+     * `Database.executeScriptFile` accept compressed files.
      */
     public fun compress(compress: Boolean): BackupOptions =
         BackupOptions(format, overwrite, vacuum, compress, after, progress)

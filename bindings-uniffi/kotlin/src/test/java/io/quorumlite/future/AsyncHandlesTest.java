@@ -11,9 +11,6 @@ import io.quorumlite.QuorumliteException;
 import io.quorumlite.Statement;
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
-import java.io.IOException;
-import java.net.ServerSocket;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -22,13 +19,10 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
-import org.junit.jupiter.api.io.TempDir;
 
 /** Sessions, locks, queued writes, backups and membership from Java. */
 @Timeout(value = 120, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 class AsyncHandlesTest {
-    @TempDir Path dir;
-
     private static AsyncNode open() {
         AsyncNode node = AsyncNode.open(":memory:").join();
         Migration seed = AsyncNode.migration(2, "seed", tx -> tx.execute("INSERT INTO t VALUES (1)"));
@@ -38,22 +32,13 @@ class AsyncHandlesTest {
 
     private static List<Long> values(AsyncNode node) {
         List<Long> values = new ArrayList<>();
-        node.transaction(tx -> tx.queryStream(new Statement("SELECT a FROM t"), row -> values.add(row.getLong(0)))).join();
+        TransactionOptions reading = new TransactionOptions().readOnly(true);
+        node.transaction(reading, tx -> tx.queryStream(new Statement("SELECT a FROM t"), row -> values.add(row.getLong(0)))).join();
         return values;
     }
 
     private static String code(CompletableFuture<?> future) {
         return ((QuorumliteException) assertThrows(CompletionException.class, future::join).getCause()).getCode();
-    }
-
-    private static String freeAddress() throws IOException {
-        try (ServerSocket socket = new ServerSocket(0)) {
-            return "127.0.0.1:" + socket.getLocalPort();
-        }
-    }
-
-    private ConfigBuilder member(String id) {
-        return new ConfigBuilder(dir.resolve(id).toString()).nodeId(id).secret("a test secret");
     }
 
     @Test
@@ -102,17 +87,19 @@ class AsyncHandlesTest {
 
     @Test
     void membershipChanges() throws Exception {
-        String first = freeAddress();
-        try (AsyncNode a = AsyncNode.open(member("a").listen(first).build()).join();
-                AsyncNode b = AsyncNode.open(member("b").listen(freeAddress()).join(List.of(first)).build()).join()) {
+        try (AsyncTestCluster cluster = AsyncTestCluster.start(2, config -> config.timeout(Duration.ofSeconds(30))).join()) {
+            int leader = cluster.leader().join();
+            AsyncNode a = cluster.getNodes().get(leader);
+            AsyncNode b = cluster.getNodes().get(1 - leader);
+            String id = b.status().getNodeId();
             CountDownLatch event = new CountDownLatch(1);
             a.events(any -> event.countDown());
-            a.demote("b", true).join();
-            assertFalse(code(a.transferLeadership("b")).isEmpty());
-            a.promote("b").join();
-            a.transferLeadership("b", Duration.ofSeconds(30)).join();
+            a.demote(id, true).join();
+            assertFalse(code(a.transferLeadership(id)).isEmpty());
+            a.promote(id).join();
+            a.transferLeadership(id, Duration.ofSeconds(30)).join();
             event.await();
-            b.removeMember("a", true).join();
+            b.removeMember(a.status().getNodeId(), true).join();
             assertEquals(1, b.members().join().size());
         }
     }

@@ -12,15 +12,19 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.quorumlite.Config;
 import io.quorumlite.Consistency;
 import io.quorumlite.ExecuteResult;
+import io.quorumlite.Migration;
 import io.quorumlite.QuorumliteException;
 import io.quorumlite.Row;
 import io.quorumlite.Rows;
 import io.quorumlite.Statement;
+import io.quorumlite.StatementEvent;
+import io.quorumlite.TransactionMode;
 import java.lang.reflect.Field;
 import java.lang.reflect.Method;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -143,13 +147,40 @@ class AsyncNodeTest {
     void aTransactionRunsAgainAfterAConflict() {
         node.execute("INSERT INTO t VALUES (1, 10)").join();
         AtomicInteger runs = new AtomicInteger();
-        long written = node.transaction(tx -> {
+        TransactionOptions optimistic = new TransactionOptions().mode(TransactionMode.OPTIMISTIC);
+        long written = node.transaction(optimistic, tx -> {
             long v = tx.query("SELECT v FROM t").join().get(0).getLong(0);
             if (runs.incrementAndGet() == 1) node.execute("UPDATE t SET v = 20").join();
             return tx.execute("UPDATE t SET v = ?", v + 1).thenApply(result -> v + 1);
         }).join();
         assertEquals(21, written);
         assertEquals(2, runs.get());
+    }
+
+    @Test
+    void aWriteDoesNotWaitForItsOwnTransaction() {
+        CompletableFuture<ExecuteResult> nested = node.transaction(tx -> {
+            tx.execute("INSERT INTO t(v) VALUES (1)").join();
+            return node.execute("INSERT INTO t(v) VALUES (2)");
+        });
+        assertEquals("CONFIG_DEADLOCK", failure(QuorumliteException.Config.class, nested).getCode());
+        assertEquals(0, count());
+    }
+
+    @Test
+    void aDatabaseHasTypedValuesAndReportsToTheHook() {
+        AsyncDatabase ann = node.createDatabase("ann", List.of(new Migration(1, "t", "CREATE TABLE t(at)"))).join();
+        assertEquals("main", ann.node().getName());
+        List<StatementEvent> events = new ArrayList<>();
+        node.onStatement(events::add);
+        ann.executeMany("INSERT INTO t VALUES (?)", List.of(List.of(Instant.EPOCH), List.of(Instant.EPOCH))).join();
+        node.onStatement(null);
+        assertEquals(2, ann.queryValue(long.class, "SELECT count(*) FROM t").join());
+        assertEquals(Instant.EPOCH, ann.queryOne("SELECT * FROM t").join().get("at", Instant.class));
+        assertEquals(Instant.EPOCH, ann.transaction(tx -> tx.queryValue(Instant.class, "SELECT at FROM t")).join());
+        assertEquals(1, events.size());
+        assertEquals("ann", events.get(0).getDatabase());
+        assertTrue(events.get(0).getDuration().toNanos() > 0);
     }
 
     @Test

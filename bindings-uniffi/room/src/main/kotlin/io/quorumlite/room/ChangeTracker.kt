@@ -48,7 +48,7 @@ internal class ChangeTracker(private val session: Connection, private val onWrit
         // Earlier writes must mark only the tables that were observed then.
         poll()
         if (invalidated.isNotEmpty()) onWrite.run()
-        if (watcher == null) watcher = TableWatcher(session.node, onWrite)
+        if (watcher == null) watcher = TableWatcher(session.database, onWrite)
         triggers[name] = trigger
     }
 

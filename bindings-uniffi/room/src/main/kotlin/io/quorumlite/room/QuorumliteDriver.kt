@@ -2,7 +2,7 @@ package io.quorumlite.room
 
 import androidx.sqlite.SQLiteConnection
 import androidx.sqlite.SQLiteDriver
-import io.quorumlite.Node
+import io.quorumlite.Database
 import io.quorumlite.blocking.Connection
 import java.io.File
 import java.net.URLEncoder
@@ -31,8 +31,8 @@ public class QuorumliteDriver private constructor(private val connect: (String) 
     @JvmOverloads
     public constructor(options: String = "") : this({ name -> Connection.open(url(name, options), SETTINGS) })
 
-    /** Uses [node], whatever the database's name. The application closes it after the database. */
-    public constructor(node: Node) : this({ _ -> Connection.open(node, SETTINGS) })
+    /** Uses [database], whatever name Room is given. The application closes its node after Room. */
+    public constructor(database: Database) : this({ _ -> Connection.open(database, SETTINGS) })
 
     override fun open(fileName: String): SQLiteConnection =
         translateErrors { DriverConnection(connect(fileName)) { listeners.forEach(Runnable::run) } }

@@ -13,6 +13,7 @@ import androidx.sqlite.SQLiteConnection
 import androidx.sqlite.SQLiteException
 import androidx.sqlite.execSQL
 import io.quorumlite.Config
+import io.quorumlite.Database
 import io.quorumlite.Node
 import io.quorumlite.Quorumlite
 import io.quorumlite.Rights
@@ -62,8 +63,8 @@ class ClusterTest {
         }
 
     /** Each instance has its own name, and thus its own lock file, as on separate machines. */
-    private fun room(node: Node, version: Int = 1): RoomDatabase {
-        val driver = QuorumliteDriver(node)
+    private fun room(database: Database, version: Int = 1): RoomDatabase {
+        val driver = QuorumliteDriver(database)
         val builder = Room.databaseBuilder("$dir/room${opened.size}") { TestDatabase(version) }
         val db = builder.setDriver(driver).addMigrations(AddRow).build()
         driver.onWrite(db.invalidationTracker::refreshAsync)
@@ -91,6 +92,17 @@ class ClusterTest {
         assertEquals(setOf("Search"), changes.receive())
         db.withWriteTransaction { executeSQL("DELETE FROM Item") }
         assertEquals(setOf("Item"), changes.receive())
+    }
+
+    @Test
+    fun `a driver uses and observes its own database`() = withLeader { leader ->
+        val ann = leader.createDatabase("ann")
+        val db = room(ann)
+        val changes = db.invalidationTracker.createFlow("Item").produceIn(this)
+        changes.receive()
+        ann.execute("INSERT INTO Item VALUES (1)")
+        assertEquals(setOf("Item"), changes.receive())
+        assertEquals(1, db.count())
     }
 
     @Test

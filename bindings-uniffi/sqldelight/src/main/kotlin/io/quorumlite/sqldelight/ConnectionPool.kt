@@ -1,6 +1,6 @@
 package io.quorumlite.sqldelight
 
-import io.quorumlite.Node
+import io.quorumlite.Database
 import io.quorumlite.blocking.Connection
 
 /** The defaults of SQLDelight's own SQLite drivers. */
@@ -12,12 +12,12 @@ private val SETTINGS = mapOf("foreign_keys" to false, "dqs_dml" to true, "dqs_dd
  * @param anchor keeps the node open, and runs no statements.
  */
 internal class ConnectionPool private constructor(private val anchor: Connection, private val url: String?) {
-    constructor(node: Node) : this(Connection.open(node), null)
+    constructor(database: Database) : this(Connection.open(database), null)
 
     // Each use of `:memory:` would open another database.
     constructor(url: String) : this(Connection.open(url), url.takeUnless { ":memory:" in it })
 
-    val node: Node = anchor.node
+    val database: Database = anchor.database
     private val idle = ArrayDeque<Connection>()
 
     /** The last statement that set each PRAGMA. */
@@ -31,7 +31,7 @@ internal class ConnectionPool private constructor(private val anchor: Connection
         // Its calls fail with the usual error.
         if (anchor.isClosed) return anchor
         idle.removeLastOrNull()?.let { return it }
-        val connection = if (url == null) Connection.open(node, SETTINGS) else Connection.open(url, SETTINGS)
+        val connection = if (url == null) Connection.open(database, SETTINGS) else Connection.open(url, SETTINGS)
         open[connection] = pragmas
         pragmas.values.forEach { connection.execute(it).close() }
         return connection

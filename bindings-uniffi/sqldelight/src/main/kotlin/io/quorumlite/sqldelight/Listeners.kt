@@ -1,11 +1,11 @@
 package io.quorumlite.sqldelight
 
 import app.cash.sqldelight.Query
-import io.quorumlite.Node
+import io.quorumlite.Database
 import io.quorumlite.blocking.TableWatcher
 
 /** The listeners of each query key. Generated code uses table names as keys. */
-internal class Listeners(private val node: Node) {
+internal class Listeners(private val database: Database) {
     private val byKey = LinkedHashMap<String, MutableSet<Query.Listener>>()
     private var isClosed = false
 
@@ -15,7 +15,7 @@ internal class Listeners(private val node: Node) {
     @Synchronized
     fun add(keys: Array<out String>, listener: Query.Listener) {
         if (isClosed || keys.isEmpty()) return
-        if (watcher == null) watcher = TableWatcher(node) { notify(emptyArray()) }
+        if (watcher == null) watcher = TableWatcher(database) { notify(emptyArray()) }
         for (key in keys) byKey.getOrPut(key, ::LinkedHashSet).add(listener)
     }
 

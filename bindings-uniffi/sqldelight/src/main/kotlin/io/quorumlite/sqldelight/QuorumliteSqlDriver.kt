@@ -9,6 +9,7 @@ import app.cash.sqldelight.db.SqlCursor
 import app.cash.sqldelight.db.SqlDriver
 import app.cash.sqldelight.db.SqlPreparedStatement
 import app.cash.sqldelight.db.SqlSchema
+import io.quorumlite.Database
 import io.quorumlite.Node
 import io.quorumlite.TransactionMode
 import io.quorumlite.blocking.Connection
@@ -20,15 +21,15 @@ import io.quorumlite.blocking.Cursor
  *
  * ```
  * val driver = QuorumliteSqlDriver("quorumlite:data/app")
- * driver.migrate(Database.Schema)
- * val database = Database(driver)
+ * driver.migrate(AppDatabase.Schema)
+ * val app = AppDatabase(driver)
  * ```
  */
 public class QuorumliteSqlDriver private constructor(
     private val pool: ConnectionPool,
     private val transactionMode: TransactionMode,
 ) : SqlDriver {
-    private val listeners = Listeners(pool.node)
+    private val listeners = Listeners(pool.database)
     private val transactions = ThreadLocal<Transaction?>()
 
     /**
@@ -39,12 +40,15 @@ public class QuorumliteSqlDriver private constructor(
     public constructor(url: String, transactionMode: TransactionMode = TransactionMode.IMMEDIATE) :
         this(ConnectionPool(url), transactionMode)
 
-    /** Uses [node], which the application closes after this driver. */
-    public constructor(node: Node, transactionMode: TransactionMode = TransactionMode.IMMEDIATE) :
-        this(ConnectionPool(node), transactionMode)
+    /** Uses [database], whose node the application closes after this driver. */
+    public constructor(database: Database, transactionMode: TransactionMode = TransactionMode.IMMEDIATE) :
+        this(ConnectionPool(database), transactionMode)
 
-    /** The node, for its status and the rest of the native API. It is valid until [close]. */
-    public val node: Node get() = pool.node
+    /** The database, for the native API. It is valid until [close]. */
+    public val database: Database get() = pool.database
+
+    /** The node of [database], for its status and locks. */
+    public val node: Node get() = database.node
 
     /**
      * Creates or upgrades the tables in one transaction, and stores the version in `user_version`. If

@@ -6,11 +6,9 @@ import app.cash.sqldelight.db.AfterVersion
 import app.cash.sqldelight.db.QueryResult
 import app.cash.sqldelight.db.SqlDriver
 import app.cash.sqldelight.db.SqlSchema
-import io.quorumlite.Config
 import io.quorumlite.Quorumlite
 import io.quorumlite.QuorumliteException
-import java.io.File
-import java.net.ServerSocket
+import io.quorumlite.testing.TestCluster
 import java.util.concurrent.LinkedBlockingQueue
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.launch
@@ -20,19 +18,14 @@ import org.junit.jupiter.api.Assertions.assertNull
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.Timeout
 import org.junit.jupiter.api.assertThrows
-import org.junit.jupiter.api.io.TempDir
 
 @Timeout(60)
 class DriverTest {
-    @TempDir lateinit var dir: File
-
     private fun onTwoNodes(body: (QuorumliteSqlDriver, QuorumliteSqlDriver) -> Unit) = runBlocking {
-        fun config(id: String, vararg join: String) =
-            Config("$dir/$id", listen = "127.0.0.1:${ServerSocket(0).use { it.localPort }}", join = join.asList(), secret = "a test secret")
-        val first = config("a")
-        Quorumlite.open(first).use { a ->
-            Quorumlite.open(config("b", first.listen!!)).use { b ->
-                QuorumliteSqlDriver(a).use { leader -> QuorumliteSqlDriver(b).use { body(leader, it) } }
+        TestCluster.start(2).use { cluster ->
+            val index = cluster.leader()
+            QuorumliteSqlDriver(cluster.nodes[index]).use { leader ->
+                QuorumliteSqlDriver(cluster.nodes[1 - index]).use { follower -> body(leader, follower) }
             }
         }
     }
@@ -59,6 +52,21 @@ class DriverTest {
         leader.sql("UPDATE Counter SET n = 5")
         assertEquals("Counter", heard.take())
         assertNull(heard.poll())
+    }
+
+    @Test
+    fun `a driver uses and observes its own database`() = runBlocking {
+        Quorumlite.open(":memory:").use { node ->
+            val ann = node.createDatabase("ann")
+            QuorumliteSqlDriver(ann).use { driver ->
+                driver.migrate(Schema(1))
+                val heard = LinkedBlockingQueue<String>()
+                driver.addListener("Counter", listener = Query.Listener { heard.add("Counter") })
+                ann.execute("UPDATE Counter SET n = 4")
+                heard.take()
+                assertEquals(4, driver.long("SELECT n FROM Counter"))
+            }
+        }
     }
 
     @Test

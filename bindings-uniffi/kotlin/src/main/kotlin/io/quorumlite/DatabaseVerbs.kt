@@ -11,8 +11,8 @@ import kotlin.time.Duration
 import kotlinx.coroutines.flow.Flow
 import java.io.OutputStream
 
-/** The generated methods of [Node]. */
-public abstract class Verbs internal constructor() {
+/** The generated methods of [Database]. */
+public abstract class DatabaseVerbs internal constructor() {
     internal abstract suspend fun <T> call(work: suspend (io.quorumlite.ffi.NativeNode) -> T): T
 
     internal abstract suspend fun execute(s: Statement, options: WriteOptions): ExecuteResult
@@ -36,9 +36,10 @@ public abstract class Verbs internal constructor() {
      * @throws QuorumliteException.Busy if a transaction held the write lock too long, or the statement exceeds 16
      *   MiB.
      * @throws QuorumliteException.Unavailable if there is no leader or no quorum.
-     * @throws QuorumliteException.Timeout if the deadline passed. The error code says whether the write may still
+     * @throws QuorumliteException.Timeout if the deadline passed. `maybeApplied` says whether the write may still
      *   be applied. Retrying with the same `key` is safe.
-     * @throws QuorumliteException.Config if the key belongs to another write (`CONFIG_KEY_REUSED`).
+     * @throws QuorumliteException.Config if the key belongs to another write (`CONFIG_KEY_REUSED`), or if this is
+     *   called within a transaction that holds the write lock (`CONFIG_DEADLOCK`).
      */
     public suspend fun execute(sql: String, vararg params: Any?, timeout: Duration? = null, key: String? = null): ExecuteResult =
         execute(Statement(sql, params.asList()), writeOptions(timeout = timeout, key = key))
@@ -69,6 +70,24 @@ public abstract class Verbs internal constructor() {
     public suspend fun executeBatch(statements: List<Statement>, timeout: Duration? = null, key: String? = null): List<ExecuteResult> =
         executeBatch(statements, writeOptions(timeout = timeout, key = key))
 
+    internal abstract suspend fun executeMany(sql: String, rows: Iterable<Any>, options: WriteOptions): ExecuteResult
+
+    /**
+     * Runs [sql] once with each of [rows] as its parameters, as one write, all or nothing. The result has the total of
+     * the changed rows, the last inserted rowid, and no rows.
+     *
+     * ```kotlin
+     * node.executeMany("INSERT INTO person(name) VALUES (?)", listOf(listOf("ann"), listOf("bob")))
+     * ```
+     *
+     * @param rows each is a `List` of positional parameters, or a `Map` of named ones.
+     * @param timeout The deadline of the call. A write that misses it may still be applied; the error's code says so. For a queued write, it limits only the wait for space in the queue.
+     * @param key An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied write with the same key within a day, on any node, returns the first result and applies nothing. A failed write does not use up its key.
+     * @throws QuorumliteException as for [executeBatch].
+     */
+    public suspend fun executeMany(sql: String, rows: Iterable<Any>, timeout: Duration? = null, key: String? = null): ExecuteResult =
+        executeMany(sql, rows, writeOptions(timeout = timeout, key = key))
+
     internal abstract suspend fun enqueue(s: Statement, options: WriteOptions): QueuedWrite
 
     internal suspend fun enqueue(s: Statement, timeout: Duration?, key: String?): QueuedWrite =
@@ -79,8 +98,8 @@ public abstract class Verbs internal constructor() {
      * or fail independently. Each is retried until it is applied, exactly once and in call order.
      * [QueuedWrite.await] returns the result; otherwise a failure is only logged.
      *
-     * The queue is in memory, so unsent writes are lost if the process dies. [shutdown] drains it for up to 5
-     * seconds.
+     * The queue is in memory, so unsent writes are lost if the process dies. [Node.shutdown] drains it for up
+     * to 5 seconds.
      *
      * ```kotlin
      * for (name in listOf("ann", "bob")) node.enqueue("INSERT INTO person(name) VALUES (?)", name)
@@ -137,6 +156,67 @@ public abstract class Verbs internal constructor() {
     /** Takes named parameters. */
     public suspend fun query(sql: String, params: Map<String, Any?>, consistency: Consistency? = null, maxStaleness: Duration? = null, timeout: Duration? = null): Rows =
         query(Statement(sql, params), readOptions(consistency = consistency, maxStaleness = maxStaleness, timeout = timeout))
+
+
+    internal abstract suspend fun queryOne(s: Statement, options: ReadOptions): Row?
+
+    internal suspend fun queryOne(s: Statement, consistency: Consistency?, maxStaleness: Duration?, timeout: Duration?): Row? =
+        queryOne(s, readOptions(consistency = consistency, maxStaleness = maxStaleness, timeout = timeout))
+
+    /**
+     * Runs a query and returns its first row, or null if there is none. The query runs to its end, so give it a LIMIT
+     * if many rows can match.
+     *
+     * ```kotlin
+     * val name: String? = node.queryOne("SELECT * FROM person WHERE id = ?", 1)?.string("name")
+     * ```
+     *
+     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/consistency.md`.
+     * @param maxStaleness The maximum age of this node's data, for `NONE` and `SESSION`. Older data fails with `STALE`.
+     * @param timeout The timeout of the call. For a stream, it applies to opening it and to each batch.
+     * @throws QuorumliteException as for [query].
+     */
+    public suspend fun queryOne(sql: String, vararg params: Any?, consistency: Consistency? = null, maxStaleness: Duration? = null, timeout: Duration? = null): Row? =
+        queryOne(Statement(sql, params.asList()), readOptions(consistency = consistency, maxStaleness = maxStaleness, timeout = timeout))
+
+    /** Takes the positional parameters as a list. */
+    public suspend fun queryOne(sql: String, params: List<Any?>, consistency: Consistency? = null, maxStaleness: Duration? = null, timeout: Duration? = null): Row? =
+        queryOne(Statement(sql, params), readOptions(consistency = consistency, maxStaleness = maxStaleness, timeout = timeout))
+
+    /** Takes named parameters. */
+    public suspend fun queryOne(sql: String, params: Map<String, Any?>, consistency: Consistency? = null, maxStaleness: Duration? = null, timeout: Duration? = null): Row? =
+        queryOne(Statement(sql, params), readOptions(consistency = consistency, maxStaleness = maxStaleness, timeout = timeout))
+
+
+    internal abstract suspend fun <T : Any> queryValue(s: Statement, options: ReadOptions, type: Class<T>): T?
+
+    @PublishedApi internal suspend fun <T : Any> queryValue(s: Statement, consistency: Consistency?, maxStaleness: Duration?, timeout: Duration?, type: Class<T>): T? =
+        queryValue(s, readOptions(consistency = consistency, maxStaleness = maxStaleness, timeout = timeout), type)
+
+    /**
+     * Runs a query and returns the first column of its first row, or null if that is NULL or there is no row.
+     * [Row.value] lists the types.
+     *
+     * ```kotlin
+     * val count = node.queryValue<Long>("SELECT count(*) FROM person")
+     * ```
+     *
+     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/consistency.md`.
+     * @param maxStaleness The maximum age of this node's data, for `NONE` and `SESSION`. Older data fails with `STALE`.
+     * @param timeout The timeout of the call. For a stream, it applies to opening it and to each batch.
+     * @throws QuorumliteException.Sql if the value does not fit the type (`SQLITE_MISMATCH`).
+     * @throws QuorumliteException as for [query].
+     */
+    public suspend inline fun <reified T : Any> queryValue(sql: String, vararg params: Any?, consistency: Consistency? = null, maxStaleness: Duration? = null, timeout: Duration? = null): T? =
+        queryValue(Statement(sql, params.asList()), consistency, maxStaleness, timeout, T::class.java)
+
+    /** Takes the positional parameters as a list. */
+    public suspend inline fun <reified T : Any> queryValue(sql: String, params: List<Any?>, consistency: Consistency? = null, maxStaleness: Duration? = null, timeout: Duration? = null): T? =
+        queryValue(Statement(sql, params), consistency, maxStaleness, timeout, T::class.java)
+
+    /** Takes named parameters. */
+    public suspend inline fun <reified T : Any> queryValue(sql: String, params: Map<String, Any?>, consistency: Consistency? = null, maxStaleness: Duration? = null, timeout: Duration? = null): T? =
+        queryValue(Statement(sql, params), consistency, maxStaleness, timeout, T::class.java)
 
 
     internal abstract fun queryStream(s: Statement, options: ReadOptions): Flow<Row>
@@ -209,8 +289,9 @@ public abstract class Verbs internal constructor() {
     /**
      * Runs [work] in a transaction, commits it, and returns what [work] returned.
      *
-     * **[work] may run more than once**, if a concurrent write changes what it read (optimistic concurrency), so
-     * avoid side effects. An exception or a cancellation rolls the transaction back.
+     * By default its first statement waits for the write lock, so pass `readOnly` if it only reads. **[work] may run
+     * more than once**, after a failover or a conflict in the optimistic mode, so avoid side effects. An exception or a
+     * cancellation rolls the transaction back.
      *
      * ```kotlin
      * val balance = node.transaction { tx ->
@@ -221,15 +302,15 @@ public abstract class Verbs internal constructor() {
      * ```
      *
      * @param retries The maximum number of retries after a conflict; 10 by default.
-     * @param readOnly Allows only reads, all from one snapshot.
+     * @param readOnly Allows only reads, all from one snapshot. Such a transaction never takes the write lock.
      * @param consistency How fresh the snapshot must be; by default the node's level. A transaction that writes is validated against the newest state regardless.
-     * @param mode When to take the write lock; `OPTIMISTIC` by default. A retry after two conflicts uses `IMMEDIATE`.
+     * @param mode When to take the write lock. The default is `IMMEDIATE`, or `OPTIMISTIC` on a dial-out replica. A retry after two conflicts always takes the lock at once.
      * @param timeout The deadline of each call.
      * @param idleTimeout The longest pause between statements before the transaction can lose its snapshot or the write lock; 5 s by default.
      * @param totalTimeout The time limit, counted from the first statement; 60 s by default.
      * @param key An idempotency key, as for a single write. If it has already committed, the first statement or the commit fails with `ALREADY_COMMITTED`.
      * @throws QuorumliteException.Conflict if the last attempt also conflicted. Nothing was applied.
-     * @throws QuorumliteException.Timeout if the deadline passed. The error code says whether the commit may still
+     * @throws QuorumliteException.Timeout if the deadline passed. `maybeApplied` says whether the commit may still
      *   be applied.
      * @throws QuorumliteException.AlreadyCommitted if a transaction with this `key` has already committed.
      */
@@ -263,7 +344,7 @@ public abstract class Verbs internal constructor() {
     internal abstract suspend fun backup(path: String, options: BackupOptions, progress: (BackupProgress) -> Unit): BackupSummary
 
     /**
-     * Writes a consistent backup of this node's database while the node keeps serving. It includes everything that
+     * Writes a consistent backup of this database while the node keeps serving. It includes everything that
      * this handle has written or read. The file appears only once it is complete and verified.
      *
      * ```kotlin
@@ -274,7 +355,7 @@ public abstract class Verbs internal constructor() {
      * @param format The file format; a SQLite file by default.
      * @param overwrite Atomically replaces an existing file. Without this, an existing file is an error.
      * @param vacuum Runs `VACUUM` on the copy to remove free pages. This needs disk space for two copies.
-     * @param compress Compresses with gzip. `Node.load`, `Config.importFile` and `Node.executeScriptFile` accept compressed files.
+     * @param compress Compresses with gzip. `Database.load`, `Config.importFile` and `Database.executeScriptFile` accept compressed files.
      * @param after Waits until this log index is applied, for example that of a write made on another node.
      * @throws QuorumliteException.Config if the file exists without `overwrite`, or cannot be created.
      * @throws QuorumliteException.Unavailable if the disk is full or has failed (`BACKUP_FAILED`).
@@ -290,44 +371,17 @@ public abstract class Verbs internal constructor() {
      * verified in the data directory. The output is complete only if this call returns.
      * @param format The file format; a SQLite file by default.
      * @param vacuum Runs `VACUUM` on the copy to remove free pages. This needs disk space for two copies.
-     * @param compress Compresses with gzip. `Node.load`, `Config.importFile` and `Node.executeScriptFile` accept compressed files.
+     * @param compress Compresses with gzip. `Database.load`, `Config.importFile` and `Database.executeScriptFile` accept compressed files.
      * @param after Waits until this log index is applied, for example that of a write made on another node.
      */
     public suspend fun backup(to: OutputStream, format: BackupFormat? = null, vacuum: Boolean = false, compress: Boolean = false, after: Long? = null, progress: (BackupProgress) -> Unit = {}): BackupSummary =
         backup(to, backupOptions(format = format, vacuum = vacuum, compress = compress, after = after), progress)
 
     /**
-     * The names of the node's databases: first `main`, and then the others, sorted. A device
-     * has only those of its token. The answer is as fresh as this handle's reads.
-     *
-     * @throws QuorumliteException As `Node.query`.
-     */
-    public suspend fun databases(): List<String> {
-        return call { it.databases() }
-    }
-
-    /**
-     * Deletes the database `name` on all nodes and devices, with its feeds and idempotency
-     * keys. Tokens that name it lose that name, so they do not cover a later database that has
-     * it.
-     *
-     * This waits for a transaction that holds its write lock. Each node keeps the file for an
-     * hour, in `databases/dropped` of its data directory.
-     *
-     * @throws QuorumliteException [QuorumliteException.Config] if there is no such database
-     * (`CONFIG_DATABASE_UNKNOWN`), or for `main` (`CONFIG_INVALID`); otherwise as
-     * `Node.execute`.
-     */
-    public suspend fun dropDatabase(name: String): Unit {
-        val _name = text(name, "name")
-        return call { it.dropDatabase(_name) }
-    }
-
-    /**
      * Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.
      *
      * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_FEED_UNKNOWN`) if there
-     * is no such feed. Otherwise as `Node.execute`.
+     * is no such feed. Otherwise as `Database.execute`.
      */
     public suspend fun dropFeed(name: String): Unit {
         val _name = text(name, "name")
@@ -337,7 +391,7 @@ public abstract class Verbs internal constructor() {
     /**
      * Lets a cluster that was restored from a backup send the webhook of the feed `name`.
      *
-     * @throws QuorumliteException As `Node.dropFeed`.
+     * @throws QuorumliteException As `Database.dropFeed`.
      */
     public suspend fun resumeFeed(name: String): Unit {
         val _name = text(name, "name")
@@ -348,212 +402,10 @@ public abstract class Verbs internal constructor() {
      * Lists the feeds of this handle's database by name. The answer is as fresh as this
      * handle's reads.
      *
-     * @throws QuorumliteException As `Node.query`.
+     * @throws QuorumliteException As `Database.query`.
      */
     public suspend fun feeds(): List<FeedInfo> {
         return call { it.feeds() }.map { it.toPublic() }
-    }
-
-    /**
-     * Disconnects the node from its cluster until `Node.resume`, for example while a mobile
-     * application is in the background. A leader first transfers leadership, and any node waits
-     * to apply the writes whose calls have returned. Together, that takes at most two seconds.
-     * Idempotent.
-     *
-     * Local reads and live queries keep working, and so do the writes of a cluster's only
-     * voter. Calls that need another node fail with `SUSPENDED`, on a member after their
-     * timeout. This affects all handles in all processes, and ends when the node's owner closes
-     * it.
-     *
-     * @throws QuorumliteException [QuorumliteException.Closed], or the error that stopped the
-     * node.
-     */
-    public suspend fun suspend(): Unit {
-        return call { it.suspend() }
-    }
-
-    /**
-     * Ends a suspension. The node listens again at the same address, and reconnects and catches
-     * up in the background. It keeps trying if the address is unavailable. Idempotent.
-     *
-     * @throws QuorumliteException As `Node.suspend`.
-     */
-    public suspend fun resume(): Unit {
-        return call { it.resume() }
-    }
-
-    /**
-     * Returns the holder of the lock `name`, or `null` if it is free or this node has seen no
-     * renewal within its time to live. The answer is as fresh as this handle's reads and may
-     * already be outdated.
-     *
-     * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) if the name
-     * is not 1 to 255 bytes long. Otherwise as `Node.query`.
-     */
-    public suspend fun lockHolder(name: String): LockHolder? {
-        val _name = text(name, "name")
-        return call { it.lockHolder(_name) }?.toPublic()
-    }
-
-    /**
-     * Waits until the cluster has a leader, and returns its ID.
-     *
-     * @throws QuorumliteException [QuorumliteException.Unavailable] (`NO_LEADER`) when the
-     * timeout passes.
-     */
-    public suspend fun waitForLeader(timeout: Duration? = null): String {
-        val _timeout = seconds(timeout, "timeout")
-        return call { it.waitForLeader(_timeout) }
-    }
-
-    /**
-     * Transfers leadership to another voter and returns when it leads. The transfer is not
-     * retried.
-     *
-     * @throws QuorumliteException [QuorumliteException.Config] if `nodeId` is not a member
-     * (`CONFIG_MEMBER`) or is a learner, unreachable or behind (`CONFIG_QUORUM`);
-     * [QuorumliteException.Unavailable] (`NOT_READY`) if it did not take over.
-     */
-    public suspend fun transferLeadership(nodeId: String, timeout: Duration? = null): Unit {
-        val _nodeId = text(nodeId, "nodeId")
-        val _timeout = seconds(timeout, "timeout")
-        return call { it.transferLeadership(_nodeId, _timeout) }
-    }
-
-    /**
-     * Makes a learner a voter once it has caught up. Does nothing to a voter.
-     *
-     * @throws QuorumliteException [QuorumliteException.Config] if it is not a member
-     * (`CONFIG_MEMBER`), is unreachable (`CONFIG_QUORUM`) or would exceed the voter policy
-     * (`CONFIG_QUORUM`); [QuorumliteException.Unavailable] or [QuorumliteException.Timeout]
-     * without a quorum.
-     */
-    public suspend fun promote(nodeId: String, timeout: Duration? = null): Unit {
-        val _nodeId = text(nodeId, "nodeId")
-        val _timeout = seconds(timeout, "timeout")
-        return call { it.promote(_nodeId, _timeout) }
-    }
-
-    /**
-     * Makes a voter a learner, which keeps its replica but does not vote, even after a restart
-     * with the same options. Does nothing to a learner. `force` works as for
-     * `Node.removeMember`.
-     *
-     * @throws QuorumliteException As `Node.removeMember`.
-     */
-    public suspend fun demote(nodeId: String, force: Boolean = false, timeout: Duration? = null): Unit {
-        val _nodeId = text(nodeId, "nodeId")
-        val _force = force
-        val _timeout = seconds(timeout, "timeout")
-        return call { it.demote(_nodeId, _force, _timeout) }
-    }
-
-    /**
-     * Removes a member. It keeps its data, receives no more updates and fails with
-     * `NOT_A_MEMBER`, so close it. It can rejoin with `Config.join`.
-     *
-     * `force` removes it even if the remaining voters have no reachable majority. Writes then
-     * wait until they do.
-     *
-     * @throws QuorumliteException [QuorumliteException.Config] for a non-member
-     * (`CONFIG_MEMBER`), the last voter (`CONFIG_QUORUM`) or too few reachable voters
-     * (`CONFIG_QUORUM`); [QuorumliteException.Unavailable] or [QuorumliteException.Timeout]
-     * without a quorum.
-     */
-    public suspend fun removeMember(nodeId: String, force: Boolean = false, timeout: Duration? = null): Unit {
-        val _nodeId = text(nodeId, "nodeId")
-        val _force = force
-        val _timeout = seconds(timeout, "timeout")
-        return call { it.removeMember(_nodeId, _force, _timeout) }
-    }
-
-    /**
-     * Removes this node from its cluster; close it afterwards. Does nothing if it is no longer
-     * a member. `force` works as for `Node.removeMember`.
-     *
-     * @throws QuorumliteException As `Node.removeMember`.
-     */
-    public suspend fun leave(force: Boolean = false, timeout: Duration? = null): Unit {
-        val _force = force
-        val _timeout = seconds(timeout, "timeout")
-        return call { it.leave(_force, _timeout) }
-    }
-
-    /**
-     * Resets log time, by which idempotency keys and tokens expire, to the leader's clock on
-     * all nodes. Log time never decreases otherwise, so one write under a clock that was far
-     * ahead freezes it. This can be called on any node, and returns when that node has applied
-     * the reset.
-     *
-     * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) if log time
-     * is not ahead of the leader's clock; [QuorumliteException.Unavailable] or
-     * [QuorumliteException.Timeout] without a quorum.
-     */
-    public suspend fun resetClock(timeout: Duration? = null): Unit {
-        val _timeout = seconds(timeout, "timeout")
-        return call { it.resetClock(_timeout) }
-    }
-
-    /**
-     * A hash of the pages of all local databases, and the applied index that it belongs to. Two
-     * nodes at the same index have the same hash.
-     */
-    public suspend fun contentHash(): ContentHash {
-        return call { it.contentHash() }.toPublic()
-    }
-
-    /**
-     * Lists the members, contacting each for its reachability and applied index. Each also
-     * makes a test write, so a disk that hangs delays the result by up to 3 s and shows as a
-     * `problem`.
-     */
-    public suspend fun members(): List<Member> {
-        return call { it.members() }.map { it.toPublic() }
-    }
-
-    /**
-     * Returns a value for the option `Config.token`, with which one device can replicate
-     * `databases`, and learns nothing about others. By default that is only this handle's
-     * database. In a name, `*` stands for any text, and never matches `main`. The cluster keeps
-     * only the token's hash, so it cannot be shown again.
-     *
-     * `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is
-     * replaced and the device keeps its outbox. `expires` is the lifetime from now; by default
-     * there is no limit. With `rights` set to `WRITE`, the device may also change rows in any
-     * table.
-     *
-     * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) for an
-     * invalid name, lifetime or list, or a node without a secret or certificates. Otherwise as
-     * `Node.execute`; after an unknown outcome, call it again.
-     */
-    public suspend fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null, databases: List<String>? = null): String {
-        val _name = text(name, "name")
-        val _rights = rights.toNative()
-        val _expires = expires?.toDouble(kotlin.time.DurationUnit.SECONDS)
-        val _databases = databases?.let { addresses(it, "databases") }
-        return call { it.issueToken(_name, _rights, _expires, _databases) }
-    }
-
-    /**
-     * Revokes the token `name`. No later write of the device is applied, and each member closes
-     * its connections when it applies the revocation. The device keeps the data that it has.
-     *
-     * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) if there is
-     * no such token. Otherwise as `Node.execute`.
-     */
-    public suspend fun revokeToken(name: String): Unit {
-        val _name = text(name, "name")
-        return call { it.revokeToken(_name) }
-    }
-
-    /**
-     * Lists the tokens by name, including expired ones. The answer is as fresh as this handle's
-     * reads.
-     *
-     * @throws QuorumliteException As `Node.query`.
-     */
-    public suspend fun tokens(): List<TokenInfo> {
-        return call { it.tokens() }.map { it.toPublic() }
     }
 
     /**

@@ -1,0 +1,8 @@
+CREATE TABLE entry(
+    id INTEGER PRIMARY KEY,
+    key TEXT NOT NULL,
+    amount INTEGER NOT NULL,
+    balance INTEGER NOT NULL,
+    at TEXT NOT NULL DEFAULT CURRENT_TIMESTAMP
+);
+CREATE INDEX entry_by_key ON entry(key);
