@@ -141,6 +141,12 @@ impl NativeNode {
         Call::now(|| self.node.check_write_within(&enclosing.tx))
     }
 
+    /// Likewise for the open transaction of a session.
+    #[napi]
+    pub fn check_write_within_session(&self, enclosing: &NativeSession) -> Call {
+        Call::now(|| self.node.check_write_within_session(&enclosing.session))
+    }
+
     /// A write that is cancelled while the queue is full is not queued.
     #[napi]
     pub fn enqueue(

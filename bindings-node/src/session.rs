@@ -17,7 +17,7 @@ use crate::value::Integer;
 /// The native side of a session. When garbage collected, it rolls back.
 #[napi]
 pub struct NativeSession {
-    session: Session,
+    pub(crate) session: Session,
     bigint: bool,
 }
 
@@ -103,6 +103,11 @@ impl NativeSession {
     pub fn close(&self) -> Call {
         let session = self.session.clone();
         Call::finishing(async move { session.close().await })
+    }
+
+    #[napi]
+    pub fn would_lock(&self, sql: String) -> bool {
+        self.session.would_lock(&sql)
     }
 
     #[napi(getter)]

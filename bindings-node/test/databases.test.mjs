@@ -81,3 +81,10 @@ test("a failing function stops only its own tenant", async (t) => {
   );
   assert.deepEqual(notes, ["users/ann", null, "users/eve"]);
 });
+
+test("an adapter refuses the name of a database beside a node", async (t) => {
+  const node = await standalone(t);
+  const options = /** @type {object} */ ({ database: "ann" });
+  assert.throws(() => new QuorumliteDialect({ node, ...options }), /no option 'database'/);
+  assert.throws(() => drizzle(node, options), /no option 'database'/);
+});

@@ -1,6 +1,7 @@
 // quorumlite/drizzle on a cluster. make node-suites runs this file on Drizzle 1.0 too, and Drizzle's own tests.
 
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -167,4 +168,31 @@ test("a live query yields what the query object would return", async (t) => {
   await live.close();
   await assert.rejects(watch(db.delete(person)));
   assert.equal(await node.queryValue("SELECT count(*) FROM person"), 1);
+});
+
+test("a write through db inside its transaction fails at once", async (t) => {
+  const node = await standalone(t);
+  await node.executeScript(TABLES);
+  const db = drizzle(node);
+  const insert = () => db.insert(person).values({ name: "bob" });
+  const isDeadlock = (error) => (error.cause ?? error).code === "CONFIG_DEADLOCK";
+  let later;
+  await db.transaction(async (tx) => {
+    await assert.rejects(async () => insert(), isDeadlock);
+    await assert.rejects(db.batch([insert()]), isDeadlock);
+    await assert.rejects(db.transaction(insert), isDeadlock);
+    await assert.rejects(node.execute("DELETE FROM person"), isDeadlock);
+    assert.equal((await db.select().from(person)).length, 1);
+    await tx.insert(person).values({ name: "eve" });
+    later = AsyncResource.bind(() => insert().execute());
+  });
+  // The next transaction gets the same connection, and is not the one that has started `later`.
+  let inserted;
+  await db.transaction(async () => void (inserted = later()));
+  await inserted;
+  await node.transaction(async (tx) => {
+    await tx.execute("DELETE FROM person WHERE name = 'ann'");
+    await assert.rejects(async () => insert(), isDeadlock);
+  });
+  assert.equal(await node.queryValue("SELECT group_concat(name) FROM person"), "eve,bob");
 });

@@ -108,7 +108,7 @@ test("unknown and wrong options are errors, and nothing is opened", async (t) =>
   const dir = join(directory(t), "n");
   const cases = [
     [{ nodeID: "n1" }, "TypeError", /no option 'nodeID'; it has nodeId, listen/],
-    [[], "TypeError", /options of open must be an object, not an object \(Array\)/],
+    [[], "TypeError", /options of open must be an object, not an array: pass \{ /],
     ["n1", "TypeError", /options of open must be an object, not a string/],
     [{ nodeId: 1 }, "TypeError", /nodeId must be a string, not a number/],
     [{ join: "127.0.0.1:7001" }, "TypeError", /join must be an array of strings/],

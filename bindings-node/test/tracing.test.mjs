@@ -47,8 +47,11 @@ test("each statement becomes a span of the request that has run it", async (t) =
 
 test("a failing hook does not fail the write", async (t) => {
   const node = await standalone(t);
-  node.onStatement(() => assert.fail("of the hook"));
-  const warned = once(process, "warning");
-  await node.execute("CREATE TABLE t(a)");
-  assert.match((await warned)[0].message, /of the hook/);
+  const fail = () => assert.fail("of the hook");
+  for (const hook of [fail, async () => fail()]) {
+    node.onStatement(hook);
+    const warned = once(process, "warning");
+    await node.execute("CREATE TABLE IF NOT EXISTS t(a)");
+    assert.match((await warned)[0].message, /of the hook/);
+  }
 });

@@ -282,7 +282,9 @@ export function options<K extends string>(
 ): { readonly [name in K]?: unknown } {
   if (v === undefined || v === null) return {};
   if (typeof v !== "object" || Array.isArray(v)) {
-    throw new TypeError(`the options of ${call} must be an object, not ${describe(v)}`);
+    const found = Array.isArray(v) ? "an array" : describe(v);
+    const keys = `{ ${allowed.join(", ")} }`;
+    throw new TypeError(`the options of ${call} must be an object, not ${found}: pass ${keys}`);
   }
   const copy: { [name in K]?: unknown } = {};
   for (const [name, option] of Object.entries(v)) {

@@ -93,7 +93,7 @@ export class SessionPool {
   };
 
   /** Begins a transaction. Its statements go through `within`. `end` rolls back unless it has committed. */
-  async begin(sql: string): Promise<{ within: Within; end(): Promise<unknown> }> {
+  async begin(sql: string): Promise<{ session: Session; within: Within; end(): Promise<unknown> }> {
     const [session, next] = [await this.acquire(), inOrder()];
     let ended: Promise<unknown> | undefined;
     const end = () => (ended ??= next(() => this.release(session)));
@@ -109,7 +109,7 @@ export class SessionPool {
         return work(session);
       });
     };
-    return { within, end };
+    return { session, within, end };
   }
 }
 

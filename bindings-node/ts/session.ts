@@ -2,6 +2,7 @@
 
 import * as check from "./arguments.js";
 import type { Context } from "./context.js";
+import { checkStatement, withinSession } from "./enclosing.js";
 import { interceptedRows } from "./live-query.js";
 import { traced } from "./tracing.js";
 import { maybeInline } from "./inline.js";
@@ -38,6 +39,9 @@ export let executeUnlimited: <R = Row>(
 /** For drivers: yields a result of any size in batches, inside or outside a transaction. */
 export let queryBatches: <R>(session: Session, ...args: DriverCall) => AsyncGenerator<R[]>;
 
+/** For drivers: runs the function of the session's open transaction. See `enclosing.ts`. */
+export let enclose: <T>(session: Session, work: () => Promise<T>) => Promise<T>;
+
 /**
  * A SQLite connection of its own, created by `node.session`.
  *
@@ -59,6 +63,7 @@ export class Session {
     toSession = (from, context) => new Session(MADE_BY_NODE, from, context);
     executeUnlimited = (session, ...args) => session.#executeUnlimited(...args);
     queryBatches = (session, ...args) => session.#queryBatches(...args);
+    enclose = (session, work) => withinSession(session.#native, work);
   }
 
   private constructor(token: symbol, from: NativeSession, context: Context) {
@@ -94,6 +99,7 @@ export class Session {
   }
 
   #execute(sql: NativeSql, streaming: boolean, signal: AbortSignal | undefined) {
+    checkStatement(this.#context.native, this.#native, sql[0]);
     return call(
       signal,
       (cancel) => maybeInline((may) => this.#native.execute(sql, may, streaming, cancel)),
@@ -149,9 +155,11 @@ export class Session {
   ): Promise<TransactionResult[]> {
     const batch = check.statements(statements, this.#context.dates);
     const signal = check.signalOption(options, "executeBatch");
-    const results = await traced(this.#context, batch, () =>
-      this.#inOrder(() => call(signal, (cancel) => this.#native.executeBatch(batch, cancel))),
-    );
+    const execute = () => {
+      for (const [sql] of batch) checkStatement(this.#context.native, this.#native, sql);
+      return call(signal, (cancel) => this.#native.executeBatch(batch, cancel));
+    };
+    const results = await traced(this.#context, batch, () => this.#inOrder(execute));
     return Promise.all(results.map((result) => toTransactionResult<Row>(result)));
   }
 

@@ -42,9 +42,14 @@ function report({ hook, database }: Context, of: Traced, began: number, error: E
   const durationMs = performance.now() - began;
   const sql = typeof of === "string" ? of : of.map(([text]) => text).join("; ");
   try {
-    hook.current?.({ sql, database, durationMs, error });
+    const result: unknown = hook.current?.({ sql, database, durationMs, error });
+    if (result instanceof Promise) result.catch(warn);
   } catch (e) {
-    // A fault in the hook must not make a committed write look like a failed one.
-    process.emitWarning(`the function of onStatement has failed: ${e}`, "QuorumliteWarning");
+    warn(e);
   }
+}
+
+/** A fault in the hook must neither end the process, nor make a committed write look like a failed one. */
+function warn(fault: unknown): void {
+  process.emitWarning(`the function of onStatement has failed: ${fault}`, "QuorumliteWarning");
 }

@@ -13,6 +13,7 @@ import numpy
 import pydantic
 import pytest
 import quorumlite
+from skips import import_or_skip
 
 
 class Size(enum.Enum):
@@ -101,3 +102,26 @@ def test_ambiguous_values_are_refused(node: quorumlite.Node) -> None:
         node.query("SELECT ?", [datetime(2027, 1, 4)])
     with pytest.raises(TypeError, match="json_each"):
         node.query("SELECT 1 IN (?)", [[1, 2]])
+
+
+def test_a_table_of_sqlmodel_is_shared_with_native_calls(node: quorumlite.Node) -> None:
+    sqlmodel = import_or_skip("sqlmodel")
+    from quorumlite.sqlalchemy import create_engine
+
+    class Ticket(sqlmodel.SQLModel, table=True):  # type: ignore[misc, name-defined, call-arg]
+        id: UUID = sqlmodel.Field(primary_key=True)
+        is_open: bool
+
+    engine = create_engine(node)
+    Ticket.__table__.create(engine)
+    key = UUID(int=5)
+    # This is the form of SQLAlchemy, as docs/types.md says.
+    node.execute("INSERT INTO ticket VALUES (?, 1)", [key.hex])
+    [ticket] = node.query("SELECT * FROM ticket", row_type=Ticket)
+    assert ticket.id == key
+    assert ticket.is_open is True
+    with sqlmodel.Session(engine) as session:
+        assert session.get(Ticket, ticket.id).is_open
+    engine.dispose()
+    with pytest.raises(ValueError, match="is_open"):
+        node.query("SELECT id, NULL AS is_open FROM ticket", row_type=Ticket)

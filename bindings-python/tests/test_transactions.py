@@ -223,3 +223,11 @@ def test_a_forked_child_leaves_a_transaction_alone(run_python: RunPython) -> Non
         options=("-W", "ignore::DeprecationWarning"),
     )
     assert check(done) == "1\n"
+
+
+def test_an_async_function_is_refused(node: quorumlite.Node) -> None:
+    async def work(tx: quorumlite.Transaction) -> None:
+        tx.execute("INSERT INTO t VALUES (1, 0)")
+
+    with pytest.raises(TypeError, match="has returned a coroutine"):
+        node.run_in_transaction(work).close()

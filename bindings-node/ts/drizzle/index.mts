@@ -55,6 +55,10 @@ export function drizzle<
       "drizzle takes an open node or database: drizzle(await open(dir), options)",
     );
   }
+  // Other keys are Drizzle's, and depend on its version. This one would silently be ignored.
+  if ("database" in config) {
+    throw new TypeError("drizzle has no option 'database': pass await node.database(name) instead");
+  }
   const pool =
     (!config.session && defaultPools.get(database)) || new SessionPool(database, config.session);
   if (!config.session) defaultPools.set(database, pool);
@@ -68,9 +72,14 @@ export function drizzle<
  * Starts a live query from a `select` or a relational query. It yields what awaiting the query
  * would return: at once, and again whenever a write on any node has changed that.
  */
-export function watch<T>(
+export async function watch<T>(
   query: PromiseLike<T> & { toSQL(): { sql: string } },
   options?: SubscriptionOptions,
 ): Promise<Subscription<T>> {
+  if (typeof query?.toSQL !== "function") {
+    throw new TypeError(
+      "watch takes a select or a relational query of Drizzle that has not been awaited",
+    );
+  }
   return watchQuery(query.toSQL().sql, () => query, options);
 }

@@ -11,6 +11,7 @@ import { SQLiteProxyTransaction, drizzle } from "drizzle-orm/sqlite-proxy";
 import { npmVersion } from "drizzle-orm/version";
 import { inOrder } from "../order.js";
 import type { SessionPool, Within } from "../pool.js";
+import { enclose } from "../session.js";
 import { batchCallback, callback, executors } from "./client.mjs";
 import { Connection } from "./connection.mjs";
 
@@ -87,10 +88,10 @@ export function proxyDatabase(within: Within, config: Config = {}): ProxyDatabas
 export function pooledDatabase(pool: SessionPool, config: Config): object {
   const db = proxyDatabase(pool.alone, config);
   db.session.transaction = async (work, options) => {
-    const { within, end } = await pool.begin(`begin ${options?.behavior ?? ""}`);
+    const { session, within, end } = await pool.begin(`begin ${options?.behavior ?? ""}`);
     const connection = new Connection(within);
     try {
-      const result = await work(transaction(db, connection));
+      const result = await enclose(session, () => work(transaction(db, connection)));
       await connection.execute("commit");
       return result;
     } finally {

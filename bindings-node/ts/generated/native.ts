@@ -101,6 +101,7 @@ export interface NativeNode {
   executeMany(sql: string, rows: Array<NativeSql>, options: object, cancel: Cancellation | undefined): Pending<NativeResult>;
   readonly name: string;
   checkWriteWithin(enclosing: NativeTransaction): Outcome<void>;
+  checkWriteWithinSession(enclosing: NativeSession): Outcome<void>;
   enqueue(sql: NativeSql, options: object, cancel: Cancellation | undefined): Pending<NativeQueuedWrite>;
   query(sql: NativeSql, o: object | undefined, inline: boolean, cancel: Cancellation | undefined): Pending<NativeRows>;
   querySync(sql: NativeSql, options: object | undefined): Outcome<NativeRows>;
@@ -135,6 +136,7 @@ export interface NativeSession {
   executeBatch(batch: Array<NativeSql>, cancel: Cancellation | undefined): Pending<Array<NativeTransactionResult>>;
   describe(sql: string, cancel: Cancellation | undefined): Pending<StatementInfo>;
   close(): Pending<void>;
+  wouldLock(sql: string): boolean;
   readonly inTransaction: boolean;
   readonly hasTemporary: boolean;
   lastInsertRowid(): number | bigint;

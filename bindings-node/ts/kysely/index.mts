@@ -10,6 +10,7 @@ import {
   SqliteIntrospector,
   SqliteQueryCompiler,
 } from "kysely";
+import * as check from "../arguments.js";
 import type { Database } from "../database.js";
 import { watchQuery } from "../live-query.js";
 import type { Subscription, SubscriptionOptions } from "../subscription.js";
@@ -17,6 +18,8 @@ import { QuorumliteAdapter } from "./adapter.mjs";
 import { type QuorumliteDialectConfig, QuorumliteDriver } from "./driver.mjs";
 
 export { type QuorumliteDialectConfig, QuorumliteDriver };
+
+const OPTIONS = ["node", "session", "transactionMode", "onCreateConnection"];
 
 /** `new Kysely({ dialect: new QuorumliteDialect({ node }) })`. Errors are those of the node: `QuorumliteError`. */
 export class QuorumliteDialect implements Dialect {
@@ -31,6 +34,7 @@ export class QuorumliteDialect implements Dialect {
         "QuorumliteDialect takes { node }: an open node or database, or a function that opens a node",
       );
     }
+    check.options(config, "QuorumliteDialect", OPTIONS);
     if (!["immediate", "deferred", "optimistic"].includes(transactionMode)) {
       throw new TypeError('transactionMode must be "immediate", "deferred" or "optimistic"');
     }
@@ -63,9 +67,12 @@ export class QuorumliteDialect implements Dialect {
  * Starts a live query from a `selectFrom`. It yields what `execute()` would return: at once, and
  * again whenever a write on any node has changed that.
  */
-export function watch<T>(
+export async function watch<T>(
   query: { compile(): { sql: string }; execute(): Promise<T> },
   options?: SubscriptionOptions,
 ): Promise<Subscription<T>> {
+  if (typeof query?.compile !== "function") {
+    throw new TypeError("watch takes a selectFrom of Kysely that has not been executed");
+  }
   return watchQuery(query.compile().sql, () => query.execute(), options);
 }

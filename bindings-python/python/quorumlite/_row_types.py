@@ -60,6 +60,9 @@ def _builder(row_type: type, columns: tuple[str, ...]) -> Callable[[Row], Any]:
                 arguments[field.name] = field.convert(row[position])
             except (TypeError, ValueError, ArithmeticError, struct.error) as reason:
                 raise _mismatch(row_type, f"column {field.name}: {reason}") from None
+        # The constructor of a SQLModel table converts and validates nothing.
+        if hasattr(row_type, "model_validate"):
+            return row_type.model_validate(arguments)
         return row_type(**arguments)
 
     return build

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 from datetime import date, datetime, timezone
+from enum import Enum
 from typing import Any
 from uuid import UUID
 
@@ -23,6 +24,10 @@ def stored_form(value: object, location: str) -> str | bytes:
     name = f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")
     if isinstance(value, (list, tuple)):
         advice = "a vector needs floats, and IN needs json_each(?) with json.dumps(value)"
+    elif isinstance(value, dict):
+        advice = "to store it as JSON, pass json.dumps(value)"
+    elif isinstance(value, Enum):
+        advice = "pass its value or its name"
     else:
         advice = "convert it to None, int, float, str or bytes first, such as str(value)"
     raise TypeError(f"{location}: a value of type {name} cannot be stored; {advice}")

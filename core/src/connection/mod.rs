@@ -90,6 +90,17 @@ impl SharedConnection {
         self.call_to(Intent::Other, work).await
     }
 
+    /// Fails with `CONFIG_DEADLOCK` if a write to `database` would wait for this connection.
+    pub(crate) fn check_allows_write(&self, database: &Backend) -> Result<()> {
+        if !self.status().has_write_lock || !self.node().has_same_database(database) {
+            return Ok(());
+        }
+        let message = "this write was called inside a transaction that holds the write lock of the \
+                       same database, so it would wait for its own caller: write through the \
+                       transaction, or after it has ended";
+        Err(Error::new(ErrorCode::ConfigDeadlock, message))
+    }
+
     /// As [`SharedConnection::call`], for `work` that may have to wait for the write lock.
     pub(crate) async fn call_to<T: Send + 'static>(
         &self,

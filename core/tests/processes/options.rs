@@ -41,6 +41,8 @@ async fn a_wrong_url_creates_nothing_and_does_not_show_its_secret() {
         (url(&dir, "read_leases=true").read_leases(false), "read_leases has one value"),
         (url(&dir, "secret=hunter2").secret("other"), "secret has one value in the URL"),
         (Config::new("sqlite:///x.db"), "cannot be a sqlite: URL"),
+        (Config::new("127.0.0.1:7001"), "cannot be a network address"),
+        (Config::new("localhost:7001"), "cannot be a network address"),
         (Config::new("quorumlite:file:x.db"), "cannot be a file: URL"),
         (Config::new("postgresql://ann:hunter2@db/app"), "cannot be a postgresql: URL"),
     ] {

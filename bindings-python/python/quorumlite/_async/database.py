@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
+from types import CoroutineType
 from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
 
 from .. import _generated as core
@@ -408,7 +409,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             native = attempts.begin()
             try:
                 async with AsyncTransaction._of(native, self._tracer) as transaction:
-                    return await work(transaction)
+                    return _completed(await work(transaction))
             except ConflictError:
                 if not await run(attempts.prepare_retry, native):
                     raise
@@ -554,3 +555,13 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
 
     def __repr__(self) -> str:
         return f"<quorumlite.aio.AsyncDatabase {self.name!r}>"
+
+
+def _completed(result: _T) -> _T:
+    """Refuse a coroutine, because the transaction would commit without its statements."""
+    if isinstance(result, CoroutineType):
+        result.close()
+        raise TypeError(
+            "the function has returned a coroutine: await it there, with a node of quorumlite.aio"
+        )
+    return result

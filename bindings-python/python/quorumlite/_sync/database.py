@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from types import CoroutineType
 from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
 
 from .. import _generated as core
@@ -402,7 +403,7 @@ class Database(FeedMethods, DatabaseVerbs):
             native = attempts.begin()
             try:
                 with Transaction._of(native, self._tracer) as transaction:
-                    return work(transaction)
+                    return _completed(work(transaction))
             except ConflictError:
                 if not attempts.prepare_retry(native).wait():
                     raise
@@ -546,3 +547,13 @@ class Database(FeedMethods, DatabaseVerbs):
 
     def __repr__(self) -> str:
         return f"<quorumlite.Database {self.name!r}>"
+
+
+def _completed(result: _T) -> _T:
+    """Refuse a coroutine, because the transaction would commit without its statements."""
+    if isinstance(result, CoroutineType):
+        result.close()
+        raise TypeError(
+            "the function has returned a coroutine: it there, with a node of quorumlite.aio"
+        )
+    return result

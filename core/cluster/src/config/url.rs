@@ -1,6 +1,7 @@
 //! [`Url`]: a URL that was passed in place of a data directory.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::Path;
 
 use quorumlite_base::error::Error;
@@ -14,7 +15,8 @@ const SCHEMES: [&str; 4] = ["quorumlite", "file", "jdbc", "sqlite"];
 pub struct Url(String);
 
 impl Url {
-    /// Returns `None` for a path, and for SQLite's names of in-memory databases.
+    /// Returns `None` for a path, and for SQLite's names of in-memory databases. A network address
+    /// counts as a URL, so that it is refused too.
     pub(super) fn of(dir: &Path) -> Option<Url> {
         let text = dir.to_str().filter(|_| !TemporaryFolder::is_named(dir))?;
         let (scheme, rest) = text.split_once(':')?;
@@ -23,7 +25,8 @@ impl Url {
             && scheme.starts_with(|first: char| first.is_ascii_alphabetic())
             && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
         let is_known = SCHEMES.iter().any(|known| known.eq_ignore_ascii_case(scheme));
-        (is_known || is_scheme && rest.starts_with('/')).then(|| Url(text.to_owned()))
+        let is_url = is_known || is_scheme && rest.starts_with('/');
+        (is_url || is_address(text)).then(|| Url(text.to_owned()))
     }
 
     pub fn as_str(&self) -> &str {
@@ -36,6 +39,13 @@ impl Url {
     }
 
     pub(super) fn not_a_directory(&self) -> Error {
+        if is_address(&self.0) {
+            return Error::invalid(
+                "the data directory cannot be a network address, because the node runs in this \
+                 process. Pass a path such as \"data\", and the address as the option listen or \
+                 join. If a folder really has this name, put ./ before it",
+            );
+        }
         Error::invalid(format!(
             "the data directory cannot be a {}: URL. Pass a path such as \"data\", or a URL such \
              as \"quorumlite:data?database=ann\". To start from a SQLite file, add the option \
@@ -43,6 +53,11 @@ impl Url {
             self.scheme()
         ))
     }
+}
+
+fn is_address(text: &str) -> bool {
+    let is_local = text.strip_prefix("localhost:").is_some_and(|port| port.parse::<u16>().is_ok());
+    is_local || text.parse::<SocketAddr>().is_ok()
 }
 
 impl fmt::Debug for Url {

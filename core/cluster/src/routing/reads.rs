@@ -76,7 +76,8 @@ impl Reads {
             return error;
         }
         error.with_advice(
-            "to read this node's possibly stale data without a majority, use consistency=session",
+            "writes need a majority, but to read this node's possibly stale data without one, use \
+             consistency=session",
         )
     }
 

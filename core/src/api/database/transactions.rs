@@ -102,6 +102,12 @@ impl Database {
         enclosing.check_allows_write(&self.backend)
     }
 
+    /// As [`Database::check_write_within`], for the open transaction of a session.
+    #[doc(hidden)]
+    pub fn check_write_within_session(&self, enclosing: &Session) -> Result<()> {
+        enclosing.check_allows_write(&self.backend)
+    }
+
     /// Opens a [`Session`], a SQLite-style connection. There is no limit on their number.
     ///
     /// ```

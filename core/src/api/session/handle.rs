@@ -349,6 +349,19 @@ impl Session {
         self.connection.status().has_temporary
     }
 
+    /// For bindings: whether `sql` would begin by waiting for the write lock. It is false if that
+    /// depends on an open transaction or on temporary tables.
+    #[doc(hidden)]
+    pub fn would_lock(&self, sql: &str) -> bool {
+        let intent = statements::intent(sql, self.options.transaction_mode);
+        intent == Intent::Write && !self.in_transaction() && !self.has_temporary()
+    }
+
+    /// Fails with `CONFIG_DEADLOCK` if a write to `database` would wait for this session.
+    pub(crate) fn check_allows_write(&self, database: &Backend) -> Result<()> {
+        self.connection.check_allows_write(database)
+    }
+
     /// Whether a transaction is open. Some errors end one, such as that of INSERT OR ROLLBACK.
     pub fn in_transaction(&self) -> bool {
         self.connection.status().in_transaction

@@ -353,15 +353,7 @@ impl Transaction {
 
     /// Fails with `CONFIG_DEADLOCK` if a write to `database` would wait for this transaction.
     pub(crate) fn check_allows_write(&self, database: &Backend) -> Result<()> {
-        if !self.connection.status().has_write_lock
-            || !self.connection.node().has_same_database(database)
-        {
-            return Ok(());
-        }
-        let message = "this write was called inside a transaction that holds the write lock of the \
-                       same database, so it would wait for its own caller: write through the \
-                       transaction, or after it has ended";
-        Err(Error::new(ErrorCode::ConfigDeadlock, message))
+        self.connection.check_allows_write(database)
     }
 
     /// Fails with the reason if the transaction has ended.
