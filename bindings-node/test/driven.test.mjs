@@ -1,6 +1,7 @@
 // Transactions in Kysely, Drizzle and Prisma: problems reported against other SQLite drivers.
 
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -79,9 +80,13 @@ describe("transactions", { concurrency: true }, () => {
 
     test(`${name}: a transaction that awaits another loses the lock after its idle timeout`, async (t) => {
       const { node, all, transaction } = await counter(t, driver, { idleTimeoutMs: 1000 });
+      // Like a job in a queue, it does not run in the context of its caller.
+      const job = AsyncResource.bind(() =>
+        node.transaction((tx) => tx.execute("UPDATE t SET n = n + 1")),
+      );
       const outer = async (run) => {
         await run("INSERT INTO t VALUES (7)");
-        await node.transaction((tx) => tx.execute("UPDATE t SET n = n + 1"), { mode: "immediate" });
+        await job();
       };
       await assert.rejects(transaction(outer), hasCode("BUSY_WRITE_LOCK_LOST"));
       assert.deepEqual(await all(), [1]);
@@ -89,11 +94,9 @@ describe("transactions", { concurrency: true }, () => {
 
     test(`${name}: a transaction fails after the busy timeout`, async (t) => {
       const { all, transaction } = await counter(t, driver, { busyTimeoutMs: 10 });
+      const otherRequest = AsyncResource.bind(() => transaction(async () => {}));
       await transaction(async (run) => {
-        await assert.rejects(
-          transaction(async () => {}),
-          hasCode("SQLITE_BUSY"),
-        );
+        await assert.rejects(otherRequest(), hasCode("SQLITE_BUSY"));
         await run("UPDATE t SET n = 1");
       });
       assert.deepEqual(await all(), [1]);

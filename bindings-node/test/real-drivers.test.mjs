@@ -9,6 +9,7 @@ import { dirname, join } from "node:path";
 import { describe, test } from "node:test";
 import { Worker } from "node:worker_threads";
 import { open } from "quorumlite";
+import { TestCluster } from "quorumlite/testing";
 import {
   HANG,
   HOUR,
@@ -122,13 +123,19 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
     });
 
     test("the native API and a live query on another node see its commits", async (t) => {
-      const nodes = await cluster(t);
+      const members = await TestCluster.start({ timeoutMs: 30_000 });
+      t.after(() => members.close());
+      const first = new URL(members.urls[0]).searchParams;
       const [listen] = await freeAddresses(1);
-      const seed = nodes.get("n1").status().address;
-      const node = { listen, join: [seed], secret: "conformance", exclusive: true };
+      const node = {
+        listen,
+        join: [first.get("listen")],
+        secret: first.get("secret"),
+        exclusive: true,
+      };
       const db = connect(join(directory(t), "n4"), { node });
       db.exec("CREATE TABLE t(a)");
-      const other = nodes.get("n2");
+      const other = members.nodes[1];
       await other.query("SELECT * FROM t", [], { consistency: "linearizable" });
       const watch = await other.watch("SELECT a FROM t");
       assert.deepEqual(await watch.next(), []);

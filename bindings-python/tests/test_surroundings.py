@@ -140,7 +140,7 @@ def test_peers_that_die_send_no_sigpipe(
             peer = '''if True:
                 import sys, quorumlite
                 me, first = sys.argv[1:]
-                quorumlite.open(me, listen=me, join=[first], secret="s", role="learner")
+                quorumlite.open(f"./{me}", listen=me, join=[first], secret="s", role="learner")
                 print("joined", flush=True)
                 sys.stdin.read()
             '''

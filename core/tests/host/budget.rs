@@ -8,14 +8,17 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use quorumlite::{
     Backups, Config, Consistency, Database, Migration, Migrations, Node, Session, SessionOptions,
-    TransactionOptions,
+    TransactionOptions, WriteOptions,
 };
 use tokio::runtime::Runtime;
+use tokio::task::{JoinSet, block_in_place};
 
 use crate::support::process::{self, Process, Processes};
 use crate::support::resources::{Peak, set_limit};
 use crate::support::subprocess::{ran_in_subprocess, run_in_subprocess};
-use crate::support::{ENDLESS_TIMEOUT, TEST_TIMEOUT, driver, eventually_sync, integer, query};
+use crate::support::{
+    Cluster, ENDLESS_TIMEOUT, TEST_TIMEOUT, driver, eventually, eventually_sync, integer, query,
+};
 
 /// The default of macOS.
 const LIMIT: usize = 256;
@@ -291,6 +294,71 @@ fn one_thread_may_exceed_the_budget_with_a_driver_but_not_the_limit() {
             tenants.close();
         },
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_that_wait_for_a_lock_do_not_stop_other_databases() {
+    if ran_in_subprocess("budget::writes_that_wait_for_a_lock_do_not_stop_other_databases") {
+        return;
+    }
+    set_limit(LIMIT as u64);
+    let node = Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.unwrap();
+    let mut tenants = Vec::new();
+    // The single writes' share of the budget is enough for four.
+    for number in 0..6 {
+        let tenant = node.create_database(&format!("tenants/{number}"), None).await.unwrap();
+        tenant.execute("CREATE TABLE t(v)", ()).await.unwrap();
+        tenants.push(tenant);
+    }
+    let free = tenants.pop().unwrap();
+    let mut holders = Vec::new();
+    let mut waiters = JoinSet::new();
+    for tenant in tenants {
+        let options = TransactionOptions {
+            idle_timeout: ENDLESS_TIMEOUT,
+            total_timeout: ENDLESS_TIMEOUT,
+            ..Default::default()
+        };
+        let holder = tenant.begin(options).unwrap();
+        holder.execute(INSERT, ()).await.unwrap();
+        holders.push(holder);
+        let options = WriteOptions { timeout: Some(ENDLESS_TIMEOUT), key: None };
+        waiters.spawn(async move { tenant.execute_with(INSERT.into(), options).await });
+    }
+    let are_waiting = || async { (node.status().unwrap().write_lock_waiters >= 4).then_some(()) };
+    eventually("the writes wait for their locks", are_waiting).await;
+
+    free.execute(INSERT, ()).await.unwrap();
+    for holder in holders {
+        holder.commit().await.unwrap();
+    }
+    assert!(waiters.join_all().await.iter().all(Result::is_ok));
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: waits until a database is idle"]
+async fn a_read_that_fails_in_an_outage_keeps_no_descriptors() {
+    let cluster = Cluster::start().await;
+    let tenant = cluster.nodes[0].create_database("tenants/0", None).await.unwrap();
+    tenant.execute("CREATE TABLE t(v)", ()).await.unwrap();
+    let connection = block_in_place(|| {
+        driver::set_journal_mode(&tenant, "WAL");
+        let connection = driver::open(&tenant);
+        connection.execute_batch("SELECT * FROM t").unwrap();
+        let timeout = Duration::from_millis(500);
+        driver::set_options(&connection, &tenant, Consistency::Linearizable, timeout);
+        connection
+    });
+    for node in &cluster.nodes[1..] {
+        node.close().await.unwrap();
+    }
+    block_in_place(|| connection.execute_batch("SELECT * FROM t")).unwrap_err();
+
+    let is_closed = || async { (!has_open_tenant(&cluster.data_dir(0))).then_some(()) };
+    eventually("the database is closed", is_closed).await;
+    drop(connection);
+    cluster.close().await;
 }
 
 /// Closing any descriptor of a file would release the POSIX locks of the whole process.
