@@ -341,8 +341,7 @@ def test_public_names_are_documented() -> None:
     assert quorumlite.__version__.count(".") == 2
     for name in quorumlite.__all__:
         public = getattr(quorumlite, name)
-        # An alias for type checkers may be `object` at run time.
-        if isinstance(public, type) and public is not object:
+        if isinstance(public, type):
             assert public.__doc__, name
             assert public.__module__.startswith("quorumlite"), name
     for cls in (quorumlite.Node, quorumlite.aio.AsyncNode, quorumlite.Rows, quorumlite.Row):

@@ -43,7 +43,7 @@ pub async fn try_lock(node: &Node, name: &str, timeout: Duration) -> Result<Opti
 /// Waits until this node has applied every committed entry, which needs a majority.
 ///
 /// # Errors
-/// As [`Database::query`].
+/// As [`Database::query`](crate::Database::query).
 pub async fn catch_up(node: &Node, timeout: Duration) -> Result<()> {
     let consistency = Some(Consistency::Linearizable);
     let timeout = Some(timeout);

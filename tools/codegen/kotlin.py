@@ -24,10 +24,10 @@ FROM_NATIVE = {"u32": "toInt()", "u64": "toLong()", "enum": "toPublic()", "struc
 FROM_JAVA = {"duration": ".toKotlinDuration()", "addresses": ".toList()", "map": ".toMap()"}
 # How `Config.toString` shows the options that hold secrets.
 REDACTED = {
-    "secret": '${secret?.let { "..." }}',
-    "token": '${token?.let { "..." }}',
-    "acceptedSecrets": '${acceptedSecrets.map { "..." }}',
-    "credentials": "${credentials.keys}",
+    "secret": 'secret?.let { "..." }',
+    "token": 'token?.let { "..." }',
+    "acceptedSecrets": 'acceptedSecrets.map { "..." }',
+    "credentials": "credentials.keys",
 }
 
 
@@ -106,10 +106,10 @@ def input_class(struct: Type):
         yield "    /** The defaults for a directory. Use `copy` to set other options. */"
         yield "    public constructor(dir: java.nio.file.Path) : this(dir.toString())\n"
         names = [camel(field.name) for field in struct.fields]
-        # R8 writes invalid bytecode for one string template with this many values.
-        parts = [f"{name}={REDACTED.get(name, f'${name}')}" for name in names]
-        listed = ", ".join(f'"{part}"' for part in parts)
-        shown = f'listOf({listed}).joinToString(prefix = "Config(", postfix = ")")'
+        # The values are boxed, because R8 9.5 can write invalid bytecode for a string template
+        # with a primitive field that it has found to be constant.
+        pairs = ", ".join(f'"{name}" to {REDACTED.get(name, name)}' for name in names)
+        shown = f'mapOf({pairs}).entries.joinToString(prefix = "Config(", postfix = ")")'
     yield "    /** Omits secrets, so that they cannot reach a log. */"
     yield f"    override fun toString(): String = {shown}\n}}"
     yield f"\ninternal fun {struct.name}.toNative() = {FFI}.{struct.name}("

@@ -39,8 +39,7 @@ def row_as(row: Row, row_type: type[_T]) -> _T:
     return typing.cast(_T, _builder(row_type, row.keys())(row))
 
 
-@lru_cache(maxsize=256)
-def _builder(row_type: type, columns: tuple[str, ...]) -> Callable[[Row], Any]:
+def _new_builder(row_type: type, columns: tuple[str, ...]) -> Callable[[Row], Any]:
     if not isinstance(row_type, type):
         raise TypeError(f"row_type must be a class, not {type(row_type).__name__}")
     if row_type is dict:
@@ -66,6 +65,9 @@ def _builder(row_type: type, columns: tuple[str, ...]) -> Callable[[Row], Any]:
         return row_type(**arguments)
 
     return build
+
+
+_builder: Callable[[type, tuple[str, ...]], Callable[[Row], Any]] = lru_cache(256)(_new_builder)
 
 
 def _position(columns: Sequence[str], name: str) -> int | None:

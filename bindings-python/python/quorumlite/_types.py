@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     """A value that can be bound. docs/types.md has the stored form of each type."""
 else:
     # Importing these types would make importing the package slower.
-    Param = object
+    Param = Value | object
 
 Params: TypeAlias = Sequence[Param] | Mapping[str, Param] | None
 """A sequence binds to ``?``, a mapping to ``:name``, ``@name`` or ``$name``."""

@@ -37,6 +37,9 @@ const MAX_ATTEMPTS: u32 = 10;
 /// for the connection of another query.
 const DESCRIPTOR_WAIT: Duration = Duration::from_millis(2);
 const MAX_DESCRIPTOR_WAITS: u32 = 100;
+/// How long a query waits for descriptors while no other runs. Connections that are being closed,
+/// and the node's own work, release some soon.
+const MAX_WAIT_ALONE: Duration = Duration::from_secs(1);
 /// The limit on the calls of transactions, sessions and streams that run at once. Each may block a
 /// thread, of which a runtime of Tokio has 512 by default.
 const MAX_CALLS: usize = 384;
@@ -411,14 +414,13 @@ impl Pool {
         limits: &Limits,
     ) -> Result<Pooled> {
         let mut serial = None;
-        let mut waits_alone = 0;
+        let mut waited_alone = Duration::ZERO;
         loop {
             if serial.is_none() && self.lacks_files.load(Relaxed) {
                 serial = Some(self.serial.lock());
             }
-            // Connections that are being closed, and the node's own work, release descriptors soon.
-            waits_alone += u32::from(self.running() <= 1);
-            let may_wait = waits_alone <= MAX_DESCRIPTOR_WAITS && env::now() < limits.deadline;
+            let began = env::now();
+            let may_wait = waited_alone < MAX_WAIT_ALONE && began < limits.deadline;
             match self.take(database, Scope::Query, origin) {
                 Err(error) if may_wait && error.code() == ErrorCode::OutOfResources => {
                     self.lacks_files.store(true, Relaxed);
@@ -426,6 +428,9 @@ impl Pool {
                         return Err(reason);
                     }
                     env::block_for(DESCRIPTOR_WAIT);
+                    if self.running() <= 1 {
+                        waited_alone += env::since(began);
+                    }
                 }
                 taken => return taken,
             }

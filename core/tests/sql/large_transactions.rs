@@ -12,6 +12,7 @@ use crate::support::process::{self, Processes};
 use crate::support::sessions::{connect, fails, insert_mebibytes, number, run, text};
 use crate::support::{
     Cluster, TEST_TIMEOUT, equal_content, eventually_sync, free_address, integer, member,
+    optimistic,
 };
 
 const TABLE: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, n DEFAULT 1, v)";
@@ -245,7 +246,7 @@ async fn a_large_optimistic_transaction_commits_beside_other_writes() {
 #[ignore = "slow"]
 async fn a_large_optimistic_transaction_is_retried_if_its_reads_changed() {
     let (_dir, node, session) = standalone().await;
-    let work = node.transaction(|tx| {
+    let work = node.transaction_with(optimistic(), |tx| {
         let node = &node;
         async move {
             let sum = integer(&tx.query(SUM, ()).await?);

@@ -241,9 +241,9 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
                 rows = await self._query(sql, params, options)
         return rows if row_type is None else rows.as_type(row_type)
 
-    def _query(self, sql: str, params: Params, options: core.QueryOptions) -> Awaitable[Rows]:
+    async def _query(self, sql: str, params: Params, options: core.QueryOptions) -> Rows:
         if IS_ASYNC:
-            return run(self._native.query, sql, params, options, quick=True)
+            return await run(self._native.query, sql, params, options, quick=True)
         return self._native.query_wait(sql, params, options)
 
     @overload
