@@ -172,8 +172,10 @@ async fn waits_for_the_majority_can_be_interrupted() {
 
     let (committer, code) = interrupt(committer, "COMMIT").await;
     assert_eq!(code, SQLITE_IOERR_COMMIT_UNKNOWN);
-    // Until its leases expire, the node still reads and takes the write lock.
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    // Until its leases expire, the node still reads and takes the write lock. They are shorter
+    // than the time after which it gives up its leader.
+    let has_no_leader = || async { node.status().unwrap().leader_id.is_none().then_some(()) };
+    eventually("the node has no leader", has_no_leader).await;
     let (reader, code) = interrupt(open(Consistency::Acknowledged), COUNT).await;
     assert_eq!(code, ffi::SQLITE_INTERRUPT);
     let (writer, code) = interrupt(open(Consistency::Session), INSERT).await;
