@@ -75,14 +75,20 @@ class Server:
             return dict(self.send("GET", "/status")[1])
         return {}
 
-    def count_descriptors(self) -> None:
-        """Update the library's peak: its files, its connections to peers, and all event queues."""
-        targets = []
+    def list_descriptors(self) -> set[tuple[str, str]]:
+        """The number and the target of each descriptor, which are read one after the other."""
+        descriptors = set()
         with suppress(OSError):  # The process has been killed.
             folder = f"/proc/{self.process.pid}/fd"
             for number in os.listdir(folder):
                 with suppress(FileNotFoundError):  # It has been closed.
-                    targets.append(os.readlink(f"{folder}/{number}"))
+                    descriptors.add((number, os.readlink(f"{folder}/{number}")))
+        return descriptors
+
+    def count_descriptors(self) -> None:
+        """Update the library's peak: its files, its connections to peers, and all event queues."""
+        # One list can have files that were never open together, but those in two lists were.
+        targets = [target for _, target in self.list_descriptors() & self.list_descriptors()]
         count = sum(target.startswith((str(self.directory), "anon_inode:")) for target in targets)
         # The table of all sockets is slow to read, so read it only when the rest is at a peak.
         if count > self.peak_without_sockets:

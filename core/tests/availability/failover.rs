@@ -48,6 +48,7 @@ fn child_node() {
     }
     process::serve(|order| match order {
         ["state"] => node.status().expect("a status").state.to_owned(),
+        ["has-leader"] => node.status().expect("a status").leader_id.is_some().to_string(),
         ["write", timeout] => {
             let timeout = Some(Duration::from_millis(timeout.parse().expect("a time")));
             let options = WriteOptions { timeout, ..Default::default() };
@@ -269,6 +270,10 @@ fn a_minority_node_reports_it_and_serves_reads_until_quorum_returns() {
     all.kill(leader);
     all.kill((leader + 2) % 3);
     let alone = all.members[left].as_mut().expect("it runs");
+    // An earlier write may be sent to the dead leader, and then its outcome is unknown instead.
+    eventually_sync("the loss of the leader", || {
+        (alone.ask("has-leader") == "false").then_some(())
+    });
     let asked = Instant::now();
     assert_eq!(alone.ask("write 1500"), "Unavailable");
     assert!(asked.elapsed() < Duration::from_secs(5), "{:?}", asked.elapsed());

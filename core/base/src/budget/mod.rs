@@ -104,7 +104,10 @@ pub fn make_room(count: usize) -> bool {
 
 /// Opens one file of a database, after making room for it. Blocks, but waits for nobody.
 pub fn open<T>(open: impl Fn() -> io::Result<T>) -> io::Result<(T, Counted)> {
-    make_room(1);
+    let state = STATE.get();
+    // Threads that open files at the same time must not all count on the same free descriptor.
+    let _reservation = Reservation::new(state, 1);
+    make_room(state.reserved.load(SeqCst));
     let mut opened = open();
     // The application may have taken more than its half. Closing cannot help if the limit was
     // lowered below what is open, and what is closed could then not be opened again.
@@ -115,7 +118,6 @@ pub fn open<T>(open: impl Fn() -> io::Result<T>) -> io::Result<(T, Counted)> {
         });
     }
     let opened = opened?;
-    let state = STATE.get();
     state.open.fetch_add(1, SeqCst);
     Ok((opened, Counted(state)))
 }
