@@ -139,12 +139,13 @@ impl NativeNode {
         sql: Any<'_, '_>,
         rows: Any<'_, '_>,
         options: Options<'_, '_>,
+        blocking: bool,
     ) -> PyResult<Operation> {
         let (call, node) = self.begin(py)?;
         let sql = convert::required_text("sql", sql)?;
         let rows = convert::parameter_rows(rows)?;
         let options = write_options(options)?;
-        Operation::start_detached(py, &call, async move {
+        Operation::start_write(py, &call, blocking, async move {
             node.execute_many_with(sql, rows, options)
                 .await
                 .map(rows::Result::new)
@@ -159,11 +160,12 @@ impl NativeNode {
         sql: Any<'_, '_>,
         params: Any<'_, '_>,
         options: Options<'_, '_>,
+        blocking: bool,
     ) -> PyResult<Operation> {
         let (call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
         let options = write_options(options)?;
-        Operation::start_detached(py, &call, async move {
+        Operation::start_write(py, &call, blocking, async move {
             node.execute_with(statement, options).await.map(rows::Result::new).map(Success::new)
         })
     }
@@ -174,11 +176,12 @@ impl NativeNode {
         py: Python<'_>,
         statements: Any<'_, '_>,
         options: Options<'_, '_>,
+        blocking: bool,
     ) -> PyResult<Operation> {
         let (call, node) = self.begin(py)?;
         let statements = convert::statements(statements)?;
         let options = write_options(options)?;
-        Operation::start_detached(py, &call, async move {
+        Operation::start_write(py, &call, blocking, async move {
             node.execute_batch_with(statements, options)
                 .await
                 .map(|all| Success::list(all, rows::Result::new))

@@ -119,6 +119,7 @@ impl Operation {
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
+        check_running(process)?;
         Self::spawn(process, work).map(|(operation, _)| operation)
     }
 
@@ -131,11 +132,41 @@ impl Operation {
         Self::start(call.process(), work).map_err(|f| f.into_py(py))
     }
 
+    /// Like [`Operation::start_detached`]. If it `blocks`, the calling thread polls `work` for up to
+    /// [`BLOCKING_LIMIT`] first.
+    pub(crate) fn start_write<F>(
+        py: Python<'_>,
+        call: &CallGuard,
+        blocks: bool,
+        work: F,
+    ) -> PyResult<Self>
+    where
+        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
+    {
+        let process = call.process();
+        if !blocks || process.stopping() {
+            return Self::start_detached(py, call, work);
+        }
+        let mut poller = Poller::new(process, work);
+        // The write has begun, and others may wait for it. So it continues without the GIL, and even
+        // if the interpreter is exiting by then.
+        let started = call.without_gil(py, move || {
+            if let Some(outcome) = poller.block(BLOCKING_LIMIT) {
+                return Ok(Self::ended(process, outcome));
+            }
+            let work = poller.into_future();
+            let work = async move { work.await.map_err(Failure::from) };
+            Self::spawn(process, work).map(|(operation, _)| operation)
+        });
+        started.map_err(|f| f.into_py(py))
+    }
+
     /// Like [`Operation::start`], but cancellation drops `work`.
     pub(crate) fn start_abandonable<F>(process: &'static Process, work: F) -> Result<Self, Failure>
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
+        check_running(process)?;
         let (operation, task) = Self::spawn(process, work)?;
         Ok(operation.ending_with(move || task.abort()))
     }
@@ -161,9 +192,7 @@ impl Operation {
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
     {
         let process = call.process();
-        if process.stopping() {
-            return Err(Failure::closed().into_py(py));
-        }
+        check_running(process).map_err(|f| f.into_py(py))?;
         let mut poller = Poller::new(process, work);
         // Spawn without the GIL too: other transactions may be waiting for this future.
         let started = call.without_gil(py, move || {
@@ -186,9 +215,6 @@ impl Operation {
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
-        if process.stopping() {
-            return Err(Failure::closed());
-        }
         let slot = Slot::new(process, State::Running);
         let completer = Completer(Some(slot.clone()));
         let task = process.runtime()?.spawn(async move {
@@ -211,6 +237,11 @@ impl Operation {
     fn taken() -> PyErr {
         PyRuntimeError::new_err("the result of this operation was already taken")
     }
+}
+
+/// No operation begins while the interpreter exits.
+fn check_running(process: &Process) -> Result<(), Failure> {
+    if process.stopping() { Err(Failure::closed()) } else { Ok(()) }
 }
 
 #[pymethods]

@@ -304,3 +304,27 @@ def test_a_wildcard_address_cannot_be_advertised(tmp_path: Path) -> None:
                 tmp_path / "n", listen="127.0.0.1:7001", advertise=advertise, secret="s"
             )
         assert e.value.code == "CONFIG_INVALID"
+
+
+def test_a_thread_with_a_small_stack_can_write_on_any_node(
+    run_python: RunPython, free_port: Callable[[], int]
+) -> None:
+    """A synchronous write begins on the caller's thread. 128 KiB is the default of musl."""
+    script = """
+        import sys, threading, quorumlite
+        first, second = sys.argv[1:]
+        secret = "a secret that only the tests share"
+        leader = quorumlite.open("leader", listen=first, secret=secret)
+        follower = quorumlite.open("follower", listen=second, join=[first], secret=secret)
+        leader.execute("CREATE TABLE t(v)")
+        threading.stack_size(128 << 10)
+        for node in (leader, follower):
+            thread = threading.Thread(target=node.execute, args=["INSERT INTO t VALUES (1)"])
+            thread.start()
+            thread.join()
+        print(leader.query("SELECT count(*) FROM t")[0][0])
+        follower.close()
+        leader.close()
+    """
+    addresses = [f"127.0.0.1:{free_port()}" for _ in range(2)]
+    assert check(run_python(script, *addresses)) == "2\n"

@@ -19,6 +19,10 @@ use crate::format::{Decoder, Header, damaged};
 use crate::name::Point;
 use crate::proto::Segment;
 
+/// The changes are applied when they have this size. Decompressed, those of a segment may not fit in
+/// memory.
+const BATCH_BYTES: usize = 32 << 20;
+
 /// The blocking half of a restore.
 pub(crate) struct Replay {
     /// The parts of all objects, in order. An empty part ends each object.
@@ -96,14 +100,21 @@ impl Replay {
             at = at.after(&entries);
             self.cancel.reason().map_or(Ok(()), Err)?;
             let mut changes = Vec::new();
+            let mut bytes = 0;
             for entry in &entries {
                 let entry = entry.to_apply()?;
+                let index = entry.position.index;
                 if let EntryKind::Commits(commits) = &entry.kind
                     && !commits.changes.is_empty()
                 {
-                    changes.push((entry.position.index, commits.changes.clone()));
+                    bytes += commits.changes.iter().map(|change| change.delta.len()).sum::<usize>();
+                    changes.push((index, commits.changes.clone()));
                 }
                 writer.apply(entry)?;
+                if bytes >= BATCH_BYTES {
+                    pages.apply(&std::mem::take(&mut changes), index)?;
+                    bytes = 0;
+                }
             }
             pages.apply(&changes, at.index)?;
             pages.sync()?;

@@ -15,7 +15,9 @@ pub fn adopt(dir: &Path, json: bool) -> Result<(), Failure> {
     require_database(dir)?;
     let names = Mount::open(&resolve(dir))?.adopt_files()?;
     let text = if names.is_empty() {
-        "this machine has no file that the cluster lacks".to_owned()
+        "this machine has no file that the cluster lacks. The application no longer waits for the \
+         files of machines that are down"
+            .to_owned()
     } else {
         format!("adopted {}", names.join(", "))
     };

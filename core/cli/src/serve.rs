@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
-use quorumlite::pages::{Places, resolve, set_places};
+use quorumlite::pages::{PROGRESS_TARGET, Places, resolve, set_places};
 use quorumlite::{Error, ErrorCode, Event, EventKind, EventStream, Node, Role};
 use serde_json::json;
 
 use crate::args::NodeArgs;
 use crate::data::print_load_warnings;
-use crate::failure::{Failure, print_warning};
+use crate::failure::{Failure, print_error, print_warning};
 use crate::output::Output;
 use crate::run::threads;
 use crate::{paths, system};
@@ -31,9 +31,13 @@ pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
     let config = args.node.config(&args.dir)?.exclusive(true);
     config.validate()?;
     place_new_node(&args.dir)?;
-    quorumlite::host::start_logging("warning", move |records| {
+    quorumlite::host::start_logging("info", move |records| {
         for record in &records {
-            print_warning(&record.message, json);
+            if matches!(record.level, "warning" | "error") {
+                print_warning(&record.message, json);
+            } else if record.target == PROGRESS_TARGET && !json {
+                print_error(&record.message);
+            }
         }
     })?;
     let lines = Lines::new()?;

@@ -728,6 +728,9 @@ pub struct PingResponse {
     /// It cannot use the file of some database.
     #[prost(bool, tag = "47")]
     pub has_unusable_database: bool,
+    /// Described in `problem.rs`.
+    #[prost(bool, tag = "48")]
+    pub is_receiving_snapshot: bool,
 }
 /// The options that take effect while a node leads. Those that are not set are left out.
 #[derive(Clone, PartialEq, ::prost::Message)]

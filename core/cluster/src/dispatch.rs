@@ -71,6 +71,9 @@ impl Handler for Dispatcher {
         {
             return Box::pin(answer_snapshot(services, admitted, peer.clone(), method, body));
         }
+        if let Some(services) = services.as_ref().filter(|_| waits_for_commits(method)) {
+            services.consensus.waiting_members.record_request(&peer.node_id);
+        }
         Box::pin(answer(services, admitted, same_cluster, method, body))
     }
 
@@ -230,6 +233,13 @@ async fn answer_replica(
         Some(device) => Box::pin(lower_indexes(&services.replica, device, method, answer)).await,
         None => answer,
     }
+}
+
+/// Whether the sender of such a request goes on to wait until it has applied some entry.
+fn waits_for_commits(method: u32) -> bool {
+    use Method::*;
+    let Ok(method) = Method::try_from(method.cast_signed()) else { return false };
+    is_relayed(method) || matches!(method, Acknowledge | ReadIndex | ReadLease)
 }
 
 fn is_relayed(method: Method) -> bool {

@@ -1,8 +1,5 @@
 //! Appends the entries that the leader has decided.
 
-use std::future::poll_fn;
-use std::pin::pin;
-
 use futures_util::FutureExt;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
@@ -70,14 +67,14 @@ impl Consensus {
         let lost = || Error::closed().with_effect(Effect::Unknown);
         let appended = async {
             let write = self.raft.write(entry).with_leader(log_id(term, 0).leader_id);
-            let mut sent = pin!(write.responder(responder).into_future());
-            poll_fn(|cx| self.tasks.help(|| sent.as_mut().poll(cx))).await.map_err(|_| lost())?;
+            write.responder(responder).await.map_err(|_| lost())?;
             let mut early = None;
             if let Some(when_logged) = when_logged {
                 // Raft handles its messages in order, so it has refused or logged the entry after
                 // this.
                 self.raft.with_raft_state(|_| ()).await.map_err(|_| lost())?;
-                early = (&mut result).now_or_never();
+                // A task that has used up its budget would otherwise miss a result that is there.
+                early = tokio::task::unconstrained(&mut result).now_or_never();
                 early.is_none().then(when_logged);
             }
             let response = match early {

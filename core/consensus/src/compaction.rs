@@ -23,10 +23,10 @@ use tokio::task::JoinHandle;
 use tracing::Instrument;
 
 use crate::failure::Failure;
+use crate::instance::Raft;
 use crate::leadership::step_down;
 use crate::network::addresses::Addresses;
 use crate::snapshot::retention::LogRetention;
-use crate::storage::state_machine::Raft;
 use crate::timing::Timing;
 
 /// How often the size of a growing log is checked.
@@ -47,6 +47,11 @@ const FOLLOWER_RETENTION_FACTOR: u64 = 8;
 const DATABASE_FACTOR: u64 = 4;
 const SMALL_LOG_BYTES: u64 = 64 << 20;
 
+/// One purge removes about this much, or a sixteenth of the log if that is more. Commits wait while
+/// the log thread deletes the files, and a large transaction leaves gigabytes of them.
+const PURGE_STEP_BYTES: u64 = 64 << 20;
+const PURGE_STEP_INTERVAL: Duration = Duration::from_millis(100);
+
 /// State kept between purges.
 #[derive(Default)]
 struct Purges {
@@ -54,6 +59,8 @@ struct Purges {
     requested: u64,
     /// The most bytes that were kept for a snapshot since the log was within its bound.
     backlog: u64,
+    /// The last purge was only a step, so the next one is due even if the node is idle.
+    is_partial: bool,
 }
 
 /// The background task of one node.
@@ -104,7 +111,8 @@ impl Compaction {
 impl CompactionTask {
     async fn run(mut self, mut stop: watch::Receiver<bool>, keep_from: Arc<AtomicU64>) {
         // Not all metrics: those change several times with every write.
-        let mut metrics = self.raft.server_metrics();
+        let mut metrics = self.raft.server_changes();
+        self.addresses.update(metrics.borrow_and_update().membership_config.membership().nodes());
         let mut next_check = env::now();
         let mut next_flush = None;
         let configured = self.max_log_bytes;
@@ -156,9 +164,14 @@ impl CompactionTask {
                     }
                     self.purge(keep_from.load(Ordering::Relaxed), &mut purges).await;
                     is_settled = self.is_dial_out && idle;
-                    idle = next_flush.is_none();
-                    let due =
-                        if idle { env::coalesced_delay(IDLE_INTERVAL) } else { CHECK_INTERVAL };
+                    idle = next_flush.is_none() && !purges.is_partial;
+                    let due = if idle {
+                        env::coalesced_delay(IDLE_INTERVAL)
+                    } else if purges.is_partial {
+                        PURGE_STEP_INTERVAL
+                    } else {
+                        CHECK_INTERVAL
+                    };
                     next_check = env::now() + due;
                 }
             }
@@ -189,6 +202,7 @@ impl CompactionTask {
     /// Purges the log if it is too large or lacks a file. Makes the applied state durable first,
     /// and keeps the entries that lagging followers may need.
     async fn purge(&self, for_backups: u64, purges: &mut Purges) {
+        purges.is_partial = false;
         if self.waits_for_a_member(purges) {
             return;
         }
@@ -228,7 +242,9 @@ impl CompactionTask {
             (index(metrics.snapshot), index(metrics.purged))
         };
         let trigger = self.raft.trigger();
-        let purge = match self.retention.release(durable.min(upto)) {
+        let end_of_step = self.end_of_step().max(*requested + 1);
+        purges.is_partial = end_of_step < upto;
+        let purge = match self.retention.release(durable.min(upto).min(end_of_step)) {
             purgeable if purgeable > purged => {
                 *requested = purgeable;
                 trigger.purge_log(purgeable).await.inspect(|()| self.addresses.absences.interrupt())
@@ -239,6 +255,17 @@ impl CompactionTask {
         if let Err(e) = purge.and(record) {
             tracing::debug!(error = %e, "the log was not purged");
         }
+    }
+
+    /// The last index that the next purge may remove. An urgent one has no limit.
+    fn end_of_step(&self) -> u64 {
+        if self.database.usage().is_low() || self.log.last_lost().is_some() {
+            return u64::MAX;
+        }
+        let size = self.log.size_bytes();
+        let remaining = size.checked_sub(PURGE_STEP_BYTES.max(size / 16));
+        let keep_from = remaining.and_then(|remaining| self.log.index_to_keep(remaining));
+        keep_from.map_or(u64::MAX, |keep_from| keep_from.saturating_sub(1))
     }
 
     /// If the entries or their files are too large, the first index that keeps half of that limit.

@@ -13,6 +13,7 @@ use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_pages::proto::Change;
 use quorumlite_system::FIRST_FEATURE_VERSION;
+use quorumlite_system::proto::Commits;
 
 use crate::proto::{self, FollowRequest, FollowResponse};
 use crate::space::check_append;
@@ -160,7 +161,9 @@ impl Consensus {
             let present = store.chunks(&change.database, change.result().version, env::FOREVER);
             !change.is_chunk && present < change.chunks
         };
-        let changes = codec::changes_of(&entry.body).unwrap_or_default();
+        let Ok(Some(Commits { changes, .. })) = codec::commits_of(&entry.body) else {
+            return false;
+        };
         entry.index > store.applied() && changes.iter().any(is_incomplete)
     }
 }

@@ -8,8 +8,8 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use quorumlite_base::error::{Error, ErrorCode};
 
 use crate::failure::{Failure, stopped};
+use crate::instance::Raft;
 use crate::member::DirectoryId;
-use crate::storage::state_machine::Raft;
 use crate::timing::Timing;
 use crate::types::{Metrics, NodeId, TypeConfig};
 

@@ -10,14 +10,14 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use quorumlite_base::env;
 
+use crate::instance::Raft;
 use crate::leadership::is_single_node_leader;
 use crate::read::freshness::Freshness;
-use crate::storage::state_machine::Raft;
 
 /// Sends heartbeats and updates `freshness` while this node leads. Returns when Raft has stopped.
 pub(crate) async fn run(raft: Raft, freshness: Arc<Freshness>, interval: Duration) {
     let note_freshness = || freshness.lead(&raft.metrics().borrow_watched());
-    let mut server = raft.server_metrics();
+    let mut server = raft.server_changes();
     loop {
         let (is_leader, is_alone) = {
             let now = server.borrow_and_update();

@@ -21,11 +21,11 @@ use tokio::sync::watch;
 
 use crate::apply::fast_path::FastPath;
 use crate::handle::{RaftHandle, not_leader};
+use crate::instance::Raft;
 use crate::member::{DirectoryId, MemberInfo};
 use crate::network::addresses::Addresses;
 use crate::network::service::RaftService;
 use crate::read_leases::ReadLeases;
-use crate::storage::state_machine::Raft;
 use crate::timing::Timing;
 use crate::types::{Membership, Metrics, NodeId, TypeConfig, Vote};
 
@@ -443,7 +443,7 @@ pub(crate) async fn follow_membership(
     mut suspended: watch::Receiver<bool>,
     mut resigned: watch::Receiver<Option<Instant>>,
 ) {
-    let mut metrics = raft.server_metrics();
+    let mut metrics = raft.server_changes();
     let mut condition = health.watch();
     let started = env::now();
     loop {
@@ -521,7 +521,7 @@ const STOPPED_DELAY: Duration = Duration::from_millis(20);
 
 impl LeaderWatch {
     fn new(raft: &Raft, contacts: watch::Receiver<Option<Instant>>) -> LeaderWatch {
-        let mut watch = LeaderWatch { metrics: raft.server_metrics(), contacts };
+        let mut watch = LeaderWatch { metrics: raft.server_changes(), contacts };
         // A cloned receiver would report old values as changes.
         watch.metrics.borrow_and_update();
         watch.contacts.mark_unchanged();

@@ -22,6 +22,7 @@ mod fuzz;
 mod handle;
 mod heartbeats;
 mod install_snapshot;
+mod instance;
 pub mod integrity;
 mod leadership;
 mod member;

@@ -19,10 +19,10 @@ use quorumlite_system::Database;
 
 use crate::codec;
 use crate::handle::RaftHandle;
+use crate::instance::Raft;
 use crate::member::{MemberEntry, MemberInfo};
 use crate::network::addresses::Addresses;
 use crate::read_leases::ReadLeases;
-use crate::storage::state_machine::Raft;
 use crate::types::{LogId, Membership, Metrics, NodeId, SharedInfo, TypeConfig, members, term_of};
 
 /// A member may vote once it is this close to the end of the log, in entries.
@@ -135,7 +135,7 @@ impl RaftMembership {
 
     /// The addresses of the other members: now, and after each possible change until Raft stops.
     pub fn watch_other_addresses(&self) -> BoxStream<'static, Vec<String>> {
-        let state = (self.raft.server_metrics(), self.raft.node_id.clone(), true);
+        let state = (self.raft.server_changes(), self.raft.node_id.clone(), true);
         Box::pin(unfold(state, |(mut metrics, me, is_first)| async move {
             if !is_first {
                 metrics.changed().await.ok()?;
@@ -361,7 +361,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// On the leader, completes joint configurations whose initiator has failed or was cancelled. Until
 /// then every commit needs both majorities (Raft, section 6).
 pub(crate) async fn complete_changes(raft: Raft, changing: Arc<tokio::sync::Mutex<()>>) {
-    let mut metrics = raft.server_metrics();
+    let mut metrics = raft.server_changes();
     loop {
         let is_mine = {
             let now = metrics.borrow_and_update();

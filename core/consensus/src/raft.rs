@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicBool;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftLogStorage;
-use quorumlite_base::env::{self, TaskGroup, blocking};
+use quorumlite_base::env::{self, Eager, blocking};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::events::Events;
 use quorumlite_base::host::disk::Space;
@@ -32,6 +32,7 @@ use crate::member::{DirectoryId, MemberInfo};
 use crate::membership::{self, RaftMembership};
 use crate::network::addresses::Addresses;
 use crate::network::client::Network;
+use crate::network::commit_notices::WaitingMembers;
 use crate::network::service::RaftService;
 use crate::read::freshness::Freshness;
 use crate::read::index::ReadIndex;
@@ -63,8 +64,6 @@ pub struct Options {
 /// Starts, owns and stops the components of one Raft node.
 pub struct Consensus {
     pub(crate) raft: RaftHandle,
-    /// Runs Raft.
-    pub(crate) tasks: TaskGroup,
     pub(crate) log: Log,
     pub(crate) database: Database,
     pub(crate) clock: Clock,
@@ -73,6 +72,7 @@ pub struct Consensus {
     pub space: SpaceCheck,
     pub reads: ReadIndex,
     pub read_leases: Arc<ReadLeases>,
+    pub waiting_members: Arc<WaitingMembers>,
     pub apply: ApplyHandle,
     pub pages: PageApplier,
     pub service: Arc<RaftService>,
@@ -141,6 +141,7 @@ impl Consensus {
         let node_id = NodeId::from(node_id);
         let freshness = Arc::<Freshness>::default();
         let read_leases = Arc::<ReadLeases>::default();
+        let waiting_members = Arc::<WaitingMembers>::default();
         let history = Arc::new(History::new(log.clone(), database.clone(), dir));
         let images = Arc::new(Images::new(database.clone(), transfers.clone()));
         let network = Network {
@@ -149,22 +150,21 @@ impl Consensus {
             database: database.clone(),
             freshness: freshness.clone(),
             read_leases: read_leases.clone(),
+            waiting_members: waiting_members.clone(),
             history,
             images: images.clone(),
             transfers: transfers.clone(),
             retention: retention.clone(),
             timing,
         };
-        let tasks = TaskGroup::new();
         let fast_path = machine.fast_path();
-        let mut log_store =
-            LogStore::new(log.clone(), database.clone(), tasks.clone(), fast_path.clone());
+        let mut log_store = LogStore::new(log.clone(), database.clone(), fast_path.clone());
         // Prefer the storage error, which is more specific than Raft's.
         let stopped = |e: &dyn std::fmt::Display| failure.get().unwrap_or_else(|| start_failed(e));
         let state = log_store.get_log_state().await.map_err(|e| stopped(&e))?;
         let fresh = state.last_log_id.is_none() && log.vote().is_none();
         let starting = start_raft(node_id.clone(), network.clone(), log_store, machine);
-        let raft = match tasks.scope(starting.instrument(span.clone())).await {
+        let raft = match starting.instrument(span.clone()).await {
             Ok(raft) => raft,
             Err(e) => {
                 let e = stopped(&e);
@@ -195,7 +195,7 @@ impl Consensus {
             max_log_bytes,
         };
         let compaction = span.in_scope(|| Compaction::start(task));
-        env::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_metrics()));
+        env::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_changes()));
         let change_lock = Arc::<tokio::sync::Mutex<()>>::default();
         env::spawn(membership::complete_changes(raft.clone(), change_lock.clone()));
         let raft =
@@ -213,7 +213,7 @@ impl Consensus {
             ));
             let heartbeats =
                 heartbeats::run(raft.inner.clone(), freshness.clone(), timing.heartbeat());
-            tasks.spawn(failure.clone().guard("the heartbeat timer", heartbeats));
+            env::spawn(Eager::new(failure.clone().guard("the heartbeat timer", heartbeats)));
         }
         if !fresh {
             service.admit();
@@ -252,12 +252,12 @@ impl Consensus {
             },
             images,
             raft,
-            tasks,
             log,
             database,
             clock,
             space: SpaceCheck::default(),
             read_leases,
+            waiting_members,
             apply,
             pages,
             service,
@@ -327,7 +327,7 @@ impl Consensus {
     /// Waits until this node has failed or shut down, and returns the cause.
     pub async fn stopped(&self) -> Error {
         // Every failure stops Raft, which closes this channel.
-        let mut metrics = self.raft.server_metrics();
+        let mut metrics = self.raft.server_changes();
         while metrics.changed().await.is_ok() {}
         self.raft.failure.cause().await
     }

@@ -1,4 +1,4 @@
-//! [`Runtime`]: openraft's tokio runtime, with each node's tasks in one [`TaskGroup`].
+//! [`Runtime`]: openraft's tokio runtime, whose tasks are [`Eager`].
 
 use std::future::{Future, Ready, ready};
 use std::panic::AssertUnwindSafe;
@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::{Either, Map};
 use openraft::{AsyncRuntime, Instant as _, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
-use quorumlite_base::env::{self, TaskGroup};
+use quorumlite_base::env::{self, Eager};
 use quorumlite_base::error::Result;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::RecvError;
@@ -57,10 +57,7 @@ impl AsyncRuntime for Runtime {
             let result = future.await;
             _ = ended.send(result.map_err(|_| JoinError::Panicked));
         };
-        match TaskGroup::current() {
-            Some(group) => group.spawn(task),
-            None => drop(env::spawn(task)),
-        }
+        env::spawn(Eager::new(task));
         result.map(|result| result.unwrap_or(Err(JoinError::Cancelled)))
     }
 

@@ -6,9 +6,10 @@ use openraft::SnapshotPolicy;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 
+use crate::instance::Raft;
 use crate::network::client::Network;
 use crate::storage::log_store::LogStore;
-use crate::storage::state_machine::{Raft, StateMachine};
+use crate::storage::state_machine::StateMachine;
 use crate::timing::Timing;
 use crate::types::{Metrics, NodeId};
 
@@ -19,7 +20,7 @@ pub(crate) async fn start_raft(
     machine: StateMachine,
 ) -> Result<Raft, Box<dyn std::error::Error + Send + Sync>> {
     let config = raft_config(network.timing)?;
-    let raft = Raft::new(node_id, config, network, log_store, machine).await?;
+    let raft = openraft::Raft::new(node_id, config, network, log_store, machine).await?;
     let load = async {
         // The metrics start out empty; from here on they show what the log holds.
         let loaded =
@@ -29,7 +30,7 @@ pub(crate) async fn start_raft(
         Ok(())
     };
     match load.await {
-        Ok(()) => Ok(raft),
+        Ok(()) => Ok(Raft::new(raft)),
         Err(e) => {
             _ = raft.shutdown().await;
             Err(e)

@@ -58,6 +58,9 @@ pub struct Change {
     /// For a drop or a replacement: when it was sent, in seconds since 1970. Only messages use it.
     #[prost(uint64, tag = "11")]
     pub sent_at: u64,
+    /// Only in the log: `delta` as an LZ4 block, after its length in four little-endian bytes. Needs feature version 2.
+    #[prost(bytes = "vec", tag = "12")]
+    pub compressed_delta: ::prost::alloc::vec::Vec<u8>,
 }
 /// The body of a log entry: consecutive changes of one database.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -205,6 +208,10 @@ pub struct Open {
     pub is_damaged: bool,
     #[prost(enumeration = "Access", tag = "3")]
     pub access: i32,
+    /// From a connection that still has the files open: the stamp of what is at the path now. If the node has left the file so, it need not
+    /// look at the disk.
+    #[prost(fixed64, repeated, tag = "4")]
+    pub stamp: ::prost::alloc::vec::Vec<u64>,
 }
 /// Creates or replaces a database without reading it. The reply has the log index.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

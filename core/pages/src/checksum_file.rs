@@ -92,6 +92,13 @@ impl Stamp {
     }
 }
 
+/// The stamp of the file at `path`, for [`Open`](crate::proto::Open). A link has none.
+pub fn file_stamp(path: &Path) -> Option<Vec<u64>> {
+    let found = path.symlink_metadata().ok().filter(std::fs::Metadata::is_file)?;
+    let Stamp::File(numbers) = Stamp::from_metadata(&found) else { return None };
+    Some(numbers.into())
+}
+
 #[derive(Clone)]
 pub(crate) struct ChecksumFile(pub(crate) Arc<File>);
 

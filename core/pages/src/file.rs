@@ -4,6 +4,7 @@
 //! hold between threads, and against another copy of SQLite in this process.
 
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
+use quorumlite_base::host::write_back::PacedWriteBack;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -97,6 +98,11 @@ impl File {
         FileId::of(&self.inner).map_err(at(&self.path))
     }
 
+    /// Whether its path still leads to this file.
+    pub(crate) fn is_in_place(&self) -> bool {
+        self.opened.is_some() && self.opened == FileId::at(&self.path).ok()
+    }
+
     /// Maps the first `bytes`, which the file must have, into shared memory.
     pub(crate) fn map(&self, bytes: usize) -> Result<MmapRaw> {
         MmapOptions::new().len(bytes).map_raw(&*self.inner).map_err(at(&self.path))
@@ -132,6 +138,14 @@ impl File {
             return Ok(());
         }
         self.inner.sync_data().map_err(at(&self.path))
+    }
+
+    /// Waits until the disk has taken the changes so far. Unlike a sync, this promises nothing.
+    pub(crate) fn write_back(&self) -> Result<()> {
+        if TemporaryFolder::contains(&self.path) {
+            return Ok(());
+        }
+        PacedWriteBack::send_all(&self.inner).map_err(at(&self.path))
     }
 
     /// Fills `buffer` from `offset`. Bytes beyond the end of the file are zeros.

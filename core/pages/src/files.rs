@@ -134,6 +134,20 @@ impl Files {
         Ok(Files { wal, index: index.try_clone()?, checksums, database })
     }
 
+    /// Whether a clone has these files too.
+    pub(crate) fn are_shared(&self) -> bool {
+        Arc::strong_count(&self.wal) > 1
+    }
+
+    /// Whether they are the files that opening `paths` would find.
+    pub(crate) fn are_at(&self, paths: &Paths) -> bool {
+        self.database.path() == paths.database
+            && self.database.is_in_place()
+            && self.wal.is_in_place()
+            && self.index.is_in_place()
+            && self.checksums.0.is_in_place()
+    }
+
     /// Reads a page from the database file, without verifying it.
     pub(crate) fn read_database(&self, shape: Shape, number: u32, page: &mut [u8]) -> Result<()> {
         if number == shape.lock_page() {

@@ -55,6 +55,7 @@ pub mod names;
 mod origin;
 mod page;
 mod places;
+mod progress;
 pub mod proto;
 mod reader;
 mod recent_commits;
@@ -65,6 +66,7 @@ mod wal_index;
 mod writer;
 
 pub use change::ChangeEncoder;
+pub use checksum_file::file_stamp;
 pub use comparison::{PAGES_PER_REQUEST, RESPONSE_BYTES};
 pub use delta::{Delta, DeltaEncoder};
 pub use error::{Error, Result};
@@ -75,7 +77,8 @@ pub use page::{
     EmptyDatabase, MAGIC, Pages, Position, Shape, page_checksum, set_shows_wal, shows_wal,
 };
 pub use places::{FOLDER, MAIN, Places, check_name, resolve};
-pub use reader::Reader;
+pub use progress::{PROGRESS_TARGET, Progress};
+pub use reader::{Reader, SuspendedReader};
 pub use recent_commits::RecentCommits;
 pub use shared_memory::{ClosableMemory, MemoryGuard, Shared, SharedMemory};
 pub use wal_index::empty_index_header;

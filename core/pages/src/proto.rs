@@ -6,6 +6,8 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
+
 use crate::delta::{Delta, unchecked_ranges};
 use crate::page::{Position, Shape};
 use crate::places::is_valid_name;
@@ -91,6 +93,31 @@ impl Change {
             || first_page.any(|(_, offset, bytes)| !is_bookkeeping(offset, bytes.len()))
     }
 
+    /// The change as the log stores it. Its delta is compressed if that saves an eighth.
+    pub fn compressed(self) -> Change {
+        let compressed = lz4_flex::block::compress_prepend_size(&self.delta);
+        if compressed.len() > self.delta.len() / 8 * 7 || self.delta.len() > MAX_FRAME_BYTES {
+            return self;
+        }
+        Change { delta: Bytes::new(), compressed_delta: compressed, ..self }
+    }
+
+    /// Undoes [`Change::compressed`].
+    ///
+    /// # Errors
+    /// `Malformed`.
+    pub fn decompress(&mut self) -> crate::Result<()> {
+        let compressed = std::mem::take(&mut self.compressed_delta);
+        if compressed.is_empty() {
+            return Ok(());
+        }
+        let (length, block) = compressed.split_first_chunk().ok_or(crate::Error::Malformed)?;
+        let length = (u32::from_le_bytes(*length) as usize).min(MAX_FRAME_BYTES);
+        let delta = lz4_flex::block::decompress(block, length);
+        self.delta = delta.map_err(|_| crate::Error::Malformed)?.into();
+        Ok(())
+    }
+
     /// Whether every replica can apply it to a database in the state `base`.
     pub fn fits(&self, base: &State) -> bool {
         let state = self.result();
@@ -100,6 +127,7 @@ impl Change {
             !self.is_chunk && self.chunks == 0
         };
         has_valid_delta
+            && self.compressed_delta.is_empty()
             && is_valid_name(&self.database)
             && state.version != 0
             && self.base_checksum == base.checksum

@@ -7,6 +7,7 @@ use quorumlite_base::env;
 use crate::error::{Error, Result};
 use crate::file::Lock;
 use crate::files::{Files, Paths};
+use crate::lock_file::OWN_SHARED_BYTE;
 use crate::page::{Pages, Position, Shape, page_checksum};
 use crate::wal::WalState;
 use crate::wal_index::{Header, MARKS};
@@ -30,6 +31,9 @@ pub struct Reader {
     /// For reading frames.
     buffer: Vec<u8>,
 }
+
+/// The open files of a [`Reader`]. To other programs, it is like a connection that has closed.
+pub struct SuspendedReader(Reader);
 
 #[derive(Clone, Copy)]
 struct Snapshot {
@@ -161,6 +165,17 @@ impl Reader {
         self.pin.take().map_or(Ok(()), |(mark, _)| self.files.index.unlock_marks(mark..mark + 1))
     }
 
+    /// Ends the snapshot, and releases all locks. It closes instead if it shares one with a clone.
+    pub fn suspend(mut self) -> Option<SuspendedReader> {
+        self.end().ok()?;
+        if self.files.are_shared() {
+            return None;
+        }
+        self.files.index.leave().ok()?;
+        self.files.database.unlock(OWN_SHARED_BYTE).ok()?;
+        Some(SuspendedReader(Reader { last: None, ..self }))
+    }
+
     /// Returns `None` if the attempt must be repeated.
     fn try_begin(&mut self, header: Header) -> Result<Option<Position>> {
         let known = self.last.filter(|last| last.header == header);
@@ -212,6 +227,19 @@ impl Reader {
             Some((mark, _)) if index.try_lock_marks(mark..mark + 1, Lock::Shared)? => Ok(best),
             _ => Ok(None),
         }
+    }
+}
+
+impl SuspendedReader {
+    /// Returns the reader, unless any of its files has been deleted or replaced at `paths`.
+    pub fn resume(self, paths: &Paths) -> Option<Reader> {
+        let SuspendedReader(reader) = self;
+        let is_locked = reader.files.database.try_lock(OWN_SHARED_BYTE, Lock::Shared).ok()?;
+        if !is_locked || !reader.files.are_at(paths) {
+            return None;
+        }
+        reader.files.index.rejoin().ok()?;
+        Some(reader)
     }
 }
 

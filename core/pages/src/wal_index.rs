@@ -138,6 +138,29 @@ impl WalIndex {
         Ok(WalIndex { map: map(&mapped, 1)?, file, mapped })
     }
 
+    pub(crate) fn is_in_place(&self) -> bool {
+        self.file.is_in_place()
+    }
+
+    /// Releases the locks of every user. Nothing may be read until [`WalIndex::rejoin`] succeeds,
+    /// because the next first user empties the file.
+    pub(crate) fn leave(&self) -> Result<()> {
+        self.file.unlock(byte(CHECKPOINT_LOCK))?;
+        self.file.unlock(byte(IN_USE_LOCK))
+    }
+
+    /// Undoes [`WalIndex::leave`].
+    ///
+    /// # Errors
+    /// `NotOpen` if the file no longer covers the mapping; `Locked`; `Io`.
+    pub(crate) fn rejoin(&self) -> Result<()> {
+        join(&self.file)?;
+        if self.file.len()? < self.map.len() as u64 {
+            return Err(Error::NotOpen);
+        }
+        Ok(())
+    }
+
     /// Maps the regions up to `frame`, which the file must have.
     pub(crate) fn map_up_to(&mut self, frame: u32) -> Result<()> {
         let regions = locate(frame).0 + 1;

@@ -8,6 +8,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_cluster::DataDirectory;
+pub use quorumlite_pages::PROGRESS_TARGET;
 pub use quorumlite_pages::proto::{Runner, Supervise};
 pub use quorumlite_pages::store::{FILES_TARGET, copies_folder, original_path};
 pub use quorumlite_pages::{FOLDER, MAIN, Places, markers, names, resolve};

@@ -5,8 +5,9 @@
 use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_pages::proto::Change;
 
-use crate::proto::{ArchivedEntry, ClockEntry, FeatureVersionEntry};
+use crate::proto::{ArchivedEntry, ClockEntry, Commits, FeatureVersionEntry};
 use crate::values::malformed;
 use crate::{Entry, EntryKind, Position};
 
@@ -31,7 +32,11 @@ pub fn decode(body: &Bytes) -> Result<EntryKind> {
     Ok(match kind {
         BLANK if message.is_empty() => EntryKind::Blank,
         BLANK => return Err(malformed("a log entry")),
-        COMMITS => EntryKind::Commits(decode_message(message)?),
+        COMMITS => {
+            let mut commits: Commits = decode_message(message)?;
+            decompress(&mut commits.changes)?;
+            EntryKind::Commits(commits)
+        }
         MEMBERSHIP => EntryKind::Membership(message),
         COMMAND => EntryKind::Command(decode_message(message)?),
         CLOCK => EntryKind::ResetClock(decode_message::<ClockEntry>(message)?.timestamp_us),
@@ -41,6 +46,14 @@ pub fn decode(body: &Bytes) -> Result<EntryKind> {
         }
         _ => return Err(unknown_kind(kind)),
     })
+}
+
+/// Gives the `changes` of an entry their deltas.
+///
+/// # Errors
+/// `MALFORMED_MESSAGE`.
+pub fn decompress(changes: &mut [Change]) -> Result<()> {
+    changes.iter_mut().try_for_each(Change::decompress).map_err(|_| malformed("a log entry"))
 }
 
 fn decode_message<M: Message + Default>(message: Bytes) -> Result<M> {

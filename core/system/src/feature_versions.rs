@@ -18,6 +18,8 @@ pub const FIRST_FEATURE_VERSION: u32 = 1;
 pub const RENAMES_FEATURE_VERSION: u32 = 2;
 /// From this feature version on, a feed can follow several databases.
 pub const SHARED_FEEDS_FEATURE_VERSION: u32 = 2;
+/// From this feature version on, the log can have compressed chunks.
+pub const COMPRESSION_FEATURE_VERSION: u32 = 2;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,21 +2,22 @@
 
 #![cfg(target_os = "linux")]
 
+use std::os::fd::{AsFd, AsRawFd};
+
 use quorumlite::{Config, ErrorKind, Node, Result, params};
 
 use crate::support::resources::set_limit;
 use crate::support::subprocess::ran_in_subprocess;
 use crate::support::{self, free_address, member};
 
-/// The lowest free descriptor. Only numbers below the limit can be allocated.
+/// The lowest free descriptor, if there is one. Only numbers below the limit can be allocated.
+fn free_descriptor() -> Option<u64> {
+    let copy = std::io::stdin().as_fd().try_clone_to_owned().ok()?;
+    copy.as_raw_fd().try_into().ok()
+}
+
 fn next_descriptor() -> u64 {
-    // SAFETY: the descriptor is this function's own.
-    unsafe {
-        let next = libc::dup(0);
-        assert!(next >= 0);
-        libc::close(next);
-        next as u64
-    }
+    free_descriptor().expect("a free descriptor")
 }
 
 async fn use_it(config: Config) -> Result<()> {
@@ -100,7 +101,7 @@ async fn reads_share_the_available_descriptors() {
         }
         // Some descriptors remain for the application. The last reads may still be finishing.
         support::eventually_sync("some descriptors are left over", || {
-            (next_descriptor() + 4 <= some).then_some(())
+            free_descriptor().filter(|next| next + 4 <= some)
         });
         node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     }

@@ -1,6 +1,7 @@
 //! Network tests: discovery, authentication, high latency and low bandwidth.
 
 mod address_changes;
+mod commit_notices;
 mod dial_out;
 mod http_hook;
 mod local_network;

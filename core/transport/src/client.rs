@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use quorumlite_base::backoff::Backoff;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, Eager};
 use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_base::sync::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -471,18 +471,14 @@ impl Pool {
             .unwrap_or_else(|_| Err(connect_timeout(address)))?;
         let (send_queue, queue) = SendQueue::new(&self.limits);
         let calls = Arc::new(Calls::default());
-        env::spawn_tracked(
-            &self.tasks,
-            run(
-                self.limits.clone(),
-                self.interrupted(),
-                address.clone(),
-                calls.clone(),
-                reader,
-                writer,
-                queue,
-            ),
-        );
+        let limits = self.limits.clone();
+        let running =
+            run(limits, self.interrupted(), address.clone(), calls.clone(), reader, writer, queue);
+        if lane.is_eager() {
+            env::spawn_tracked(&self.tasks, Eager::new(running));
+        } else {
+            env::spawn_tracked(&self.tasks, running);
+        }
         Ok(Arc::new(Connection { peer, send_queue, calls, opened: env::now() }))
     }
 }

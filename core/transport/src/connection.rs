@@ -167,7 +167,7 @@ pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
     limits: &Limits,
 ) -> io::Result<()> {
     const BATCH: usize = 64;
-    // A single caller has at most two frames in flight: an entry and a commit notification.
+    // A single caller has at most two frames in flight: an entry and a commit notice.
     const BURST: usize = 3;
     let mut batch = Vec::with_capacity(BATCH);
     let mut buf = BytesMut::with_capacity(4096);

@@ -78,6 +78,13 @@ pub enum Lane {
 }
 
 impl Lane {
+    /// Whether its connections are [eager](quorumlite_base::env::Eager). The work for devices and
+    /// snapshots must not delay the apply thread. And an eager connection runs the tasks that it
+    /// wakes, which a hanging disk can block: the pings that detect this must not depend on them.
+    pub(crate) fn is_eager(self) -> bool {
+        self == Lane::Data
+    }
+
     /// The largest request or response body that this lane carries, in bytes. Larger messages are
     /// refused before they are sent; cut them into chunks.
     pub(crate) fn max_body(self) -> usize {

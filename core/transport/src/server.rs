@@ -10,8 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use quorumlite_base::env;
-use quorumlite_base::env::socket;
+use quorumlite_base::env::{self, Eager, TaskGroup, socket};
 use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_base::host::disk;
 use quorumlite_base::host::disk::Cause;
@@ -193,7 +192,18 @@ impl Shared {
                 Err(_) => return tracing::debug!(%address, "the handshake timed out"),
             },
         };
-        let (Established { reader, mut writer, peer }, permit) = established;
+        let (established, permit) = established;
+        let is_eager = established.peer.lane.is_eager();
+        let serving = self.clone().serve_established(established, address, permit);
+        if is_eager { Eager::new(serving.in_current_span()).await } else { serving.await }
+    }
+
+    async fn serve_established(
+        self: Arc<Self>,
+        Established { reader, mut writer, peer }: Established,
+        address: SocketAddr,
+        permit: OwnedSemaphorePermit,
+    ) {
         self.handler.connected(&peer);
         let peer = Arc::new(peer);
         let (send_queue, mut queue) = SendQueue::new(&self.limits);
@@ -207,6 +217,7 @@ impl Shared {
             capacity: Arc::new(Semaphore::new(self.limits.max_queued_bytes as usize)),
             permit: Arc::new(permit),
             gone,
+            eager_handlers: peer.lane.is_eager().then(TaskGroup::start),
         };
         // The writer ends when the last sender of the send_queue is gone: `Requests` and each
         // handler that still runs.
@@ -306,6 +317,8 @@ struct Requests {
     permit: Arc<OwnedSemaphorePermit>,
     /// Cancelled when the connection has ended.
     gone: CancellationToken,
+    /// Runs the handlers of entries and commits, so that the thread that has the result sends it.
+    eager_handlers: Option<TaskGroup>,
 }
 
 impl Requests {
@@ -404,7 +417,11 @@ impl Requests {
                         () = async { respond(answer.await).await } => {}
                     }
                 };
-                env::spawn_tracked(&self.shared.tasks, answering.in_current_span());
+                let answering = self.shared.tasks.track_future(answering.in_current_span());
+                match &self.eager_handlers {
+                    Some(handlers) => handlers.spawn(answering),
+                    None => _ = env::spawn(answering),
+                }
             }
         }
     }

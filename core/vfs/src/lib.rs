@@ -40,6 +40,7 @@ mod private_wal;
 mod recorded;
 mod resume;
 mod snapshot;
+mod spares;
 mod spool;
 mod supervision;
 mod temporary_files;

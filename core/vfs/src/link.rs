@@ -33,6 +33,12 @@ pub trait Link: Send {
     fn is_in_process(&self) -> bool {
         false
     }
+
+    /// Whether another connection may take it over, and the application has not closed its
+    /// descriptor.
+    fn is_reusable(&self) -> bool {
+        false
+    }
 }
 
 /// Opens a link.
@@ -125,6 +131,12 @@ impl Drop for Socket {
 }
 
 impl Link for Socket {
+    /// Windows could not delete the files that would stay open with it.
+    #[cfg(unix)]
+    fn is_reusable(&self) -> bool {
+        self.stream.is_still_open()
+    }
+
     fn send(&mut self, request: Request, _: &dyn Fn() -> bool) -> io::Result<()> {
         if request.timeout_ms > 0 {
             self.timeout = Duration::from_millis(request.timeout_ms);

@@ -18,6 +18,7 @@ use quorumlite_pages::proto::Opened;
 use quorumlite_pages::{Paths, Places, Reader, SharedMemory, resolve};
 
 use crate::link::{Connector, Link, connect_socket};
+use crate::spares::{Spare, Spares};
 use crate::variables::Variables;
 
 /// Names the data directory of the node for the processes under `quorumlite run`.
@@ -77,6 +78,7 @@ struct Cache {
     readers: BTreeMap<PathBuf, (u64, Weak<Reader>)>,
     /// See [`Mount::is_first_lock`].
     locked: BTreeSet<String>,
+    spares: Spares,
 }
 
 impl Default for Options {
@@ -166,7 +168,11 @@ impl Mount {
     /// again.
     pub fn close(&self) {
         if self.users.fetch_sub(1, SeqCst) == 1 {
-            self.cache.get().lock().memory = None;
+            let mut cache = self.cache.get().lock();
+            cache.memory = None;
+            let spares = std::mem::take(&mut cache.spares);
+            drop(cache);
+            drop(spares);
         }
     }
 
@@ -316,6 +322,15 @@ impl Mount {
         self.connection_attempts.fetch_add(1, SeqCst);
         let local = self.cache.get().lock().local.clone();
         local.and_then(|connect| connect().ok()).map_or_else(|| connect_socket(self.dir()), Ok)
+    }
+
+    pub(crate) fn take_spare(&self, database: &str) -> Option<Spare> {
+        self.cache.get().lock().spares.take(database)
+    }
+
+    pub(crate) fn add_spare(&self, spare: Spare) {
+        let removed = self.cache.get().lock().spares.add(spare);
+        drop(removed);
     }
 
     /// The open mounts that replicate files outside their data directories.

@@ -29,21 +29,32 @@ pub(crate) struct Snapshot {
 pub(crate) struct Readers {
     own: Reader,
     /// The reader from which that was cloned. Other connections find it for as long as it lives.
-    _shared: Arc<Reader>,
+    _shared: Option<Arc<Reader>>,
 }
 
 impl Snapshot {
     /// Uses the files of `shared` from now on, which ends the snapshot.
     pub(crate) fn open_files(&mut self, shared: Arc<Reader>) -> Result<()> {
         self.close_files();
-        self.files = Some(Box::new(Readers { own: shared.try_clone()?, _shared: shared }));
+        self.files = Some(Box::new(Readers { own: shared.try_clone()?, _shared: Some(shared) }));
         Ok(())
+    }
+
+    /// As [`Snapshot::open_files`], for files that no other connection will use.
+    pub(crate) fn use_reader(&mut self, own: Reader) {
+        self.close_files();
+        self.files = Some(Box::new(Readers { own, _shared: None }));
     }
 
     pub(crate) fn close_files(&mut self) {
         self.files = None;
         self.is_pinned = false;
         self.kept = None;
+    }
+
+    /// The reader, which still has its read mark.
+    pub(crate) fn into_reader(self) -> Option<Reader> {
+        self.files.map(|files| files.own)
     }
 
     pub(crate) fn has_files(&self) -> bool {

@@ -25,7 +25,7 @@ from .outbox import AsyncOutbox
 from .queue import AsyncQueuedWrite
 from .session import AsyncSession
 from .streams import AsyncRowStream, AsyncWatch
-from .transaction import AsyncTransaction
+from .transaction import BLOCKING, AsyncTransaction
 from .verbs import AsyncDatabaseVerbs
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
         """
         with self._tracer.trace(sql):
             self._check_write()
-            return await run(self._native.execute, sql, params, options)
+            return await run(self._native.execute, sql, params, options, BLOCKING)
 
     async def execute_batch(
         self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
@@ -127,7 +127,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
         statements = listed(statements)
         with self._tracer.trace_batch(statements):
             self._check_write()
-            return await run(self._native.execute_batch, statements, options)
+            return await run(self._native.execute_batch, statements, options, BLOCKING)
 
     async def execute_many(
         self, sql: str, rows: Iterable[Params], **options: Unpack[core.WriteOptions]
@@ -148,7 +148,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
         """
         with self._tracer.trace(sql):
             self._check_write()
-            return await run(self._native.execute_many, sql, rows, options)
+            return await run(self._native.execute_many, sql, rows, options, BLOCKING)
 
     async def enqueue(
         self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]

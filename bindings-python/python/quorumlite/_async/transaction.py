@@ -21,10 +21,11 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 
+# Whether the calling thread may run a native call itself, and wait in it.
 if IS_ASYNC:
-    _BLOCKING = False
+    BLOCKING = False
 else:
-    _BLOCKING = True
+    BLOCKING = True
 
 
 @final
@@ -75,7 +76,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
             BusyError: The transaction exceeded its idle or total timeout.
         """
         with self._tracer.trace(sql):
-            rows = await run(self._native.query, sql, params, _BLOCKING, quick=True)
+            rows = await run(self._native.query, sql, params, BLOCKING, quick=True)
         return rows if row_type is None else rows.as_type(row_type)
 
     @overload
@@ -128,7 +129,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
             BusyError: The write lock was not free in time, or the transaction took too long.
         """
         with self._tracer.trace(sql):
-            return await run(self._native.execute, sql, params, _BLOCKING, quick=True)
+            return await run(self._native.execute, sql, params, BLOCKING, quick=True)
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, each given as ``"sql"`` or ``("sql", params)``.

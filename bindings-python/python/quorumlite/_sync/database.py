@@ -24,7 +24,7 @@ from .outbox import Outbox
 from .queue import QueuedWrite
 from .session import Session
 from .streams import RowStream, Watch
-from .transaction import Transaction
+from .transaction import BLOCKING, Transaction
 from .verbs import DatabaseVerbs
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ class Database(FeedMethods, DatabaseVerbs):
         """
         with self._tracer.trace(sql):
             self._check_write()
-            return self._native.execute(sql, params, options).wait()
+            return self._native.execute(sql, params, options, BLOCKING).wait()
 
     def execute_batch(
         self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
@@ -124,7 +124,7 @@ class Database(FeedMethods, DatabaseVerbs):
         statements = listed(statements)
         with self._tracer.trace_batch(statements):
             self._check_write()
-            return self._native.execute_batch(statements, options).wait()
+            return self._native.execute_batch(statements, options, BLOCKING).wait()
 
     def execute_many(
         self, sql: str, rows: Iterable[Params], **options: Unpack[core.WriteOptions]
@@ -145,7 +145,7 @@ class Database(FeedMethods, DatabaseVerbs):
         """
         with self._tracer.trace(sql):
             self._check_write()
-            return self._native.execute_many(sql, rows, options).wait()
+            return self._native.execute_many(sql, rows, options, BLOCKING).wait()
 
     def enqueue(
         self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]

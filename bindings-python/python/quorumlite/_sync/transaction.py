@@ -19,7 +19,7 @@ from .streams import RowStream
 if TYPE_CHECKING:
     from typing_extensions import Self
 _T = TypeVar("_T")
-_BLOCKING = True
+BLOCKING = True
 
 
 @final
@@ -69,7 +69,7 @@ class Transaction(Handle[NativeTransaction]):
             BusyError: The transaction exceeded its idle or total timeout.
         """
         with self._tracer.trace(sql):
-            rows = self._native.query(sql, params, _BLOCKING).wait()
+            rows = self._native.query(sql, params, BLOCKING).wait()
         return rows if row_type is None else rows.as_type(row_type)
 
     @overload
@@ -120,7 +120,7 @@ class Transaction(Handle[NativeTransaction]):
             BusyError: The write lock was not free in time, or the transaction took too long.
         """
         with self._tracer.trace(sql):
-            return self._native.execute(sql, params, _BLOCKING).wait()
+            return self._native.execute(sql, params, BLOCKING).wait()
 
     def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, each given as ``"sql"`` or ``("sql", params)``.

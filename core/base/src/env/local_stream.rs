@@ -3,13 +3,16 @@
 //! Forked children inherit neither, and writing raises no `SIGPIPE`.
 
 use std::io::{self, Read};
+use std::os::fd::AsRawFd;
 use std::time::Duration;
 
+use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::geteuid;
 use socket2::{SockRef, Socket};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
 
+use crate::host::folder::FileId;
 use crate::host::fork::CloseOnFork;
 
 /// How long a read or write of a [`SyncStream`] blocks before it fails with `WouldBlock`.
@@ -64,7 +67,10 @@ impl Stream {
 }
 
 /// A connection whose reads and writes block.
-pub struct SyncStream(CloseOnFork<Socket>);
+pub struct SyncStream {
+    socket: CloseOnFork<Socket>,
+    id: FileId,
+}
 
 impl SyncStream {
     /// The caller must have held a `ForkGuard` since it opened `socket`.
@@ -74,19 +80,30 @@ impl SyncStream {
         socket.set_nonblocking(false)?;
         socket.set_read_timeout(Some(BLOCKING_TIME))?;
         socket.set_write_timeout(Some(BLOCKING_TIME))?;
-        CloseOnFork::new(socket).map(SyncStream)
+        let socket = CloseOnFork::new(socket)?;
+        Ok(SyncStream { id: FileId::of_descriptor(socket.as_raw_fd())?, socket })
+    }
+
+    /// Whether its descriptor is still this socket. An application may close all descriptors.
+    pub fn is_still_open(&self) -> bool {
+        FileId::of_descriptor(self.socket.as_raw_fd()).is_ok_and(|id| id == self.id)
     }
 }
 
 impl Read for SyncStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read(buffer)
+        // A thread that blocks in `read` is also woken, for nothing, when the peer reads its request.
+        let mut events = [PollFd::new(&*self.socket, PollFlags::IN)];
+        if poll(&mut events, Some(&BLOCKING_TIME.try_into().map_err(io::Error::other)?))? == 0 {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        self.socket.read(buffer)
     }
 }
 
 impl io::Write for SyncStream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.send_with_flags(bytes, SEND_FLAGS)
+        self.socket.send_with_flags(bytes, SEND_FLAGS)
     }
 
     fn flush(&mut self) -> io::Result<()> {

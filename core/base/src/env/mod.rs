@@ -10,6 +10,7 @@
 
 pub mod acceptor;
 pub mod blocking;
+mod eager;
 mod injected_bug;
 #[cfg_attr(windows, path = "windows/local_socket.rs")]
 pub mod local_socket;
@@ -27,6 +28,7 @@ pub mod threads;
 mod unlinked_socket;
 
 pub use blocking::blocking;
+pub use eager::{Eager, run_woken};
 pub use injected_bug::InjectedBug;
 pub use park::{ParkError, park_until};
 pub use task_group::TaskGroup;

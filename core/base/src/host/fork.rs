@@ -30,6 +30,16 @@ const MAX_DESCRIPTORS: usize = 1 << 17;
 /// One bit per descriptor.
 static CLOSE_ON_FORK: [AtomicU64; MAX_DESCRIPTORS / 64] =
     [const { AtomicU64::new(0) }; MAX_DESCRIPTORS / 64];
+/// The [`fingerprint`] of each of those. The application may close all descriptors, and a number is
+/// then its own when it opens the next file.
+static FINGERPRINTS: [AtomicU32; MAX_DESCRIPTORS] = [const { AtomicU32::new(0) }; MAX_DESCRIPTORS];
+
+/// Tells the open files of a process apart, except for those without an inode of their own, such as
+/// inotify's. It is async-signal-safe.
+fn fingerprint(number: RawFd) -> u32 {
+    let fold = |FileId { device, inode }| (inode ^ device.wrapping_mul(0x9e37_79b9)) as u32;
+    FileId::of_descriptor(number).map_or(0, fold)
+}
 
 static OPEN_DESCRIPTORS: AtomicUsize = AtomicUsize::new(0);
 
@@ -67,6 +77,7 @@ impl<T: AsRawFd> CloseOnFork<T> {
         OPEN_DESCRIPTORS.fetch_add(1, Ordering::SeqCst);
         let number = inner.as_raw_fd();
         if let Some(bits) = CLOSE_ON_FORK.get(number as usize / 64) {
+            FINGERPRINTS[number as usize].store(fingerprint(number), Ordering::SeqCst);
             bits.fetch_or(1 << (number % 64), Ordering::SeqCst);
         }
         CloseOnFork { _mark: Mark(number), inner, _closed: Closed }
@@ -343,7 +354,10 @@ unsafe extern "C" fn in_child() {
     for (index, bits) in CLOSE_ON_FORK.iter().enumerate() {
         let mut left = bits.swap(0, Ordering::SeqCst);
         while left != 0 {
-            null.replace((index * 64) as RawFd + left.trailing_zeros() as RawFd);
+            let number = index * 64 + left.trailing_zeros() as usize;
+            if fingerprint(number as RawFd) == FINGERPRINTS[number].load(Ordering::SeqCst) {
+                null.replace(number as RawFd);
+            }
             left &= left - 1;
         }
     }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use quorumlite::pages::FILES_TARGET;
+use quorumlite::pages::{FILES_TARGET, PROGRESS_TARGET};
 use quorumlite::supervision::Instance;
 use quorumlite::{Error, Node, Result};
 
@@ -116,15 +116,18 @@ impl Duty {
     }
 }
 
-/// Prints the warnings about files, and about HTTP clients such as wrong passwords. The others
-/// repeat what [`alarms`](super::alarms) says once.
+/// Prints the progress of long copies, and the warnings about files and about HTTP clients such as
+/// wrong passwords. The other warnings repeat what [`alarms`](super::alarms) says once.
 fn log_warnings() -> Result<()> {
-    quorumlite::host::start_logging("warning", |records| {
-        for record in records
-            .iter()
-            .filter(|record| record.target == FILES_TARGET || record.target.contains("http"))
-        {
-            print_error(format_args!("quorumlite: warning: {}", record.message));
+    quorumlite::host::start_logging("info", |records| {
+        for record in records {
+            let is_warning = matches!(record.level, "warning" | "error");
+            let is_news = record.target == FILES_TARGET || record.target.contains("http");
+            if record.target == PROGRESS_TARGET {
+                print_error(format_args!("quorumlite: {}", record.message));
+            } else if is_warning && is_news {
+                print_error(format_args!("quorumlite: warning: {}", record.message));
+            }
         }
     })
 }

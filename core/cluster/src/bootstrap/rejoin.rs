@@ -34,6 +34,8 @@ const PARTS: [&str; 3] = ["state", "log", INCOMING];
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The addresses cannot be saved while the disk is full.
+const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The content of the marker file, which exists from the decision until the node has joined.
 struct Marker {
@@ -124,14 +126,21 @@ impl Rejoin {
         let mut saved = lines(&self.dir.join(MEMBERS_FILE));
         let mut changes = consensus.membership.watch_other_addresses();
         env::spawn(async move {
-            while let Some(addresses) = changes.next().await {
+            let mut addresses = saved.clone();
+            loop {
+                let wait = if addresses == saved { env::FOREVER } else { SAVE_RETRY_INTERVAL };
+                match env::timeout(wait, changes.next()).await {
+                    Ok(Some(changed)) => addresses = changed,
+                    Ok(None) => return,
+                    Err(_) => {}
+                }
                 if addresses == saved {
                     continue;
                 }
                 let text = addresses.join("\n");
                 let save = move |this: &Rejoin| this.identity.save_file(MEMBERS_FILE, &text, false);
                 match self.blocking(save).await {
-                    Ok(()) => saved = addresses,
+                    Ok(()) => saved = addresses.clone(),
                     Err(error) => tracing::debug!(%error, "cannot save the members' addresses"),
                 }
             }

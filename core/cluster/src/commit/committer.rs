@@ -22,7 +22,6 @@
 //! a transaction that has changed no page.
 
 use std::convert::Infallible;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -70,6 +69,9 @@ pub(crate) struct Committer {
     timeout: Duration,
     /// Why this node's last commit has failed, if it has.
     last_error: Mutex<Option<Error>>,
+    /// They send groups and wait for them. The committing thread starts them, and the apply thread
+    /// finishes them.
+    tasks: TaskGroup,
 }
 
 impl Committer {
@@ -89,12 +91,8 @@ impl Committer {
             leases: write_locks.leases.clone(),
             timeout,
             last_error: Mutex::default(),
+            tasks: TaskGroup::start(),
         })
-    }
-
-    /// The tasks that send groups and wait for them. They also run on the threads that wake them.
-    pub(crate) fn tasks(&self) -> &TaskGroup {
-        &self.replica.consensus.pages.commit_tasks
     }
 
     /// See `Status::commit_error`.
@@ -196,7 +194,7 @@ impl Committer {
     ) -> impl Future<Output = Result<u64>> + use<> {
         let limit = env::now() + timeout + MAX_ANSWER_TIME.min(timeout / 10);
         let (sender, receiver) = oneshot::channel();
-        self.spawn(async move {
+        self.tasks.spawn(async move {
             let result = env::timeout_at(limit, outcome.wait()).await;
             _ = sender.send(result.unwrap_or_else(|_| Err(deadline_exceeded())));
         });
@@ -228,15 +226,10 @@ impl Committer {
             return;
         };
         let committer = self.clone();
-        self.spawn(async move {
+        self.tasks.spawn(async move {
             let result = committer.commit(&group).await;
             committer.report(&group, &result);
         });
-    }
-
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        // A panic must not reach the thread that happens to run the task.
-        self.tasks().spawn(AssertUnwindSafe(task).catch_unwind().map(drop));
     }
 
     /// Settles `group`, and returns its log index once it is acknowledged.

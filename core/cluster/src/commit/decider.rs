@@ -18,7 +18,9 @@ use quorumlite_consensus::{Commit, not_ready};
 use quorumlite_pages::proto::{Change, Condition, State};
 use quorumlite_system::leases::FENCED_LOCKS;
 use quorumlite_system::proto::{Commits, FeedRecords, Receipt, Receipts};
-use quorumlite_system::{Lookup, Lookups, RENAMES_FEATURE_VERSION, feeds};
+use quorumlite_system::{
+    COMPRESSION_FEATURE_VERSION, Lookup, Lookups, RENAMES_FEATURE_VERSION, feeds,
+};
 
 use super::UPLOAD_TIME;
 use super::gates::{Entered, Gates, Mode, Subject, Subjects, exclusive};
@@ -132,6 +134,8 @@ impl Decider {
         let result = state_after(&request, base).ok_or_else(|| codec::malformed("a commit"))?;
         let Receipts { receipts, .. } = codec::decode(request.receipts.clone(), "a commit")?;
         let growth = self.replica.size_limits().check_growth(base, result)?;
+        let growth =
+            growth.saturating_sub(first.as_ref().map_or(0, |first| store.staged_bytes(first)));
 
         request.changes.retain(|change| change.state.is_some());
         let is_chunk = first.as_ref().is_some_and(|first| first.is_chunk);
@@ -149,11 +153,23 @@ impl Decider {
         if request.changes.is_empty() && has_only_changes(&request) {
             return Ok(Decision::Unchanged);
         }
+        if is_chunk {
+            request.changes = self.compress(request.changes).await?;
+        }
         // The chunks may have expired during those waits.
         if first.is_some_and(|first| !self.has_chunks_of(&request.database, &first)) {
             return Ok(Decision::Refused(conflict()));
         }
         self.append_commits(request, records, term, growth).await.map(Decision::Appended)
+    }
+
+    /// The log keeps all chunks of a commit until that is in the files, so they are worth the time.
+    async fn compress(&self, chunks: Vec<Change>) -> Result<Vec<Change>> {
+        let applied = self.replica.consensus.system_database().applied();
+        if applied.feature_version() < COMPRESSION_FEATURE_VERSION {
+            return Ok(chunks);
+        }
+        blocking(move || Ok(chunks.into_iter().map(Change::compressed).collect())).await
     }
 
     /// Whether the commits were built on `base`, which is the last state in the log.

@@ -63,9 +63,12 @@ pub(crate) fn check_space(replica: &Replica, commit: &Commit) -> Result<()> {
     if path.starts_with(store.places().dir()) && replica.leads_other_voters() {
         return Ok(());
     }
-    // New pages are written to the WAL first.
+    // New pages are written to the WAL first, unless they are staged.
+    let is_staged = store.replicas().is_staged(&change.database);
+    let staged_bytes = if is_staged { store.staged_bytes(change) } else { 0 };
+    let needed = 2 * (new_bytes - old_bytes).saturating_sub(staged_bytes);
     match path.parent().and_then(Space::at) {
-        Some(space) if space.free < 2 * (new_bytes - old_bytes) + space.reserve() => {
+        Some(space) if space.free < needed + space.reserve() => {
             Err(no_space(&format!("free space on the disk of {}", path.display())))
         }
         _ => Ok(()),

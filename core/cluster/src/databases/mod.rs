@@ -96,8 +96,6 @@ impl Databases {
         tasks: &TaskTracker,
         stop: &CancellationToken,
     ) {
-        // An empty group would have to wake the runtime for each commit.
-        self.committer.tasks().spawn(self.ended.clone().cancelled_owned());
         let databases = self.clone();
         let scrub_interval = config.check_interval;
         let ended = self.ended.clone().drop_guard();

@@ -151,7 +151,9 @@ impl NewPlaces {
                 answers.retain(|_, answer| has_places(answer));
             } else if !silent.is_empty() && highest_standing(&answers) != Standing::Runs {
                 // One of those may have run the application since any that has answered.
-                return Ok(self.wait_for(&format!("{} to compare files", silent.join(", "))));
+                return Ok(
+                    self.wait_for(&answers, &format!("{} to compare files", silent.join(", ")))
+                );
             }
             let is_outdated = |answer: &CompareFilesResponse| {
                 // The only instance may yet create such a file. Other instances would wait for each
@@ -160,14 +162,19 @@ impl NewPlaces {
                 !has_places(answer) && (may_get_files || !answer.files.is_empty())
             };
             if let Some((member, _)) = sources(&answers).find(|(_, answer)| is_outdated(answer)) {
-                return Ok(self.wait_for(&format!(
-                    "{member} to restart with the added --database, because it has the \
+                return Ok(self.wait_for(
+                    &answers,
+                    &format!(
+                        "{member} to restart with the added --database, because it has the \
                      application's files"
-                )));
+                    ),
+                ));
             }
             match choose(&answers) {
                 Choice::Compare(names) if hashed.is_empty() => hashed = names,
-                Choice::Compare(_) => return Ok(self.wait_for("the files to stop changing")),
+                Choice::Compare(_) => {
+                    return Ok(self.wait_for(&answers, "the files to stop changing"));
+                }
                 Choice::Differs { name, members } => return Ok(self.differs(&name, &members)),
                 Choice::Adopt(adopters) => {
                     return self.adopt_share(places, adopters).await;
@@ -226,11 +233,16 @@ impl NewPlaces {
         Ok(())
     }
 
-    fn wait_for(&self, event: &str) -> Option<Obstacle> {
-        Obstacle::passing(format!(
-            "waiting for {event}. To start with this machine's files instead, run: {}",
-            self.context.store.places().adopt_command()
-        ))
+    fn wait_for(&self, answers: &Answers, event: &str) -> Option<Obstacle> {
+        let own = answers.get(self.context.replica.node_id());
+        let alternative = if own.is_some_and(|own| !own.files.is_empty()) {
+            "To start with this machine's files instead"
+        } else {
+            "This machine has no files to add. If the application should start without those of \
+             the missing machines, and so perhaps with empty databases"
+        };
+        let command = self.context.store.places().adopt_command();
+        Obstacle::passing(format!("waiting for {event}. {alternative}, run: {command}"))
     }
 
     fn differs(&self, name: &str, members: &[String]) -> Option<Obstacle> {

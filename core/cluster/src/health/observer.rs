@@ -101,7 +101,9 @@ impl Observer {
             leader: self.consensus.leadership.leader_in_term(),
             members: members.map(|m| (m.node_id, m.info.address, m.role)).collect(),
             unreachable: silent.map(|(id, _)| id).collect(),
-            problems: self.peers.problems(),
+            problems: (self.peers.problems().into_iter())
+                .filter(|(_, problem)| problem.is_fault())
+                .collect(),
             stopped: failure.map(|e| e.message().to_owned()),
             damage: damage.map(|e| e.message().to_owned()).or_else(|| file_faults.damage()),
             repairs: file_faults.repairs(),

@@ -246,7 +246,10 @@ impl Reporter {
             member.lag = lags.get(&member.node_id).copied();
             member.snapshot = snapshots.remove(&member.node_id);
             member.http_url = self.peers.http_url(&member.node_id);
-            member.problem = problems.get(&member.node_id).map(ToString::to_string);
+            member.problem = problems
+                .get(&member.node_id)
+                .filter(|problem| problem.is_fault())
+                .map(ToString::to_string);
             members.push(member);
         }
         members

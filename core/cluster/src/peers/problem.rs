@@ -31,6 +31,8 @@ pub(crate) struct Vitals {
     staleness: Duration,
     /// The process ID of a client that lost the write lock and has not responded since.
     suspended_client: Option<u32>,
+    /// See `Transfers::is_receiving`.
+    is_receiving_snapshot: bool,
 }
 
 /// See `Member::problem`.
@@ -39,6 +41,8 @@ pub(crate) enum Problem {
     SlowDisk,
     LosesLargePackets,
     Behind,
+    /// It is behind, and a snapshot is bringing it up to date.
+    CatchingUp,
     SuspendedClient(u32),
 }
 
@@ -59,6 +63,7 @@ impl Vitals {
             is_probing_disk: consensus.is_probing_disk(),
             staleness: consensus.reads.staleness().unwrap_or_else(|| env::since(opened)),
             suspended_client,
+            is_receiving_snapshot: consensus.transfers().is_receiving(),
         }
     }
 
@@ -69,6 +74,7 @@ impl Vitals {
             is_probing_disk: pong.is_probing_disk,
             staleness: Duration::from_millis(pong.staleness_ms),
             suspended_client: pong.suspended_client,
+            is_receiving_snapshot: pong.is_receiving_snapshot,
         }
     }
 
@@ -81,6 +87,7 @@ impl Vitals {
             is_probing_disk: self.is_probing_disk,
             staleness_ms: milliseconds(self.staleness),
             suspended_client: self.suspended_client,
+            is_receiving_snapshot: self.is_receiving_snapshot,
             ..Default::default()
         }
     }
@@ -109,7 +116,7 @@ impl Vitals {
         if self.has_slow_disk() {
             Some(Problem::SlowDisk)
         } else if self.staleness >= MAX_STALENESS && self.applied_index < expected {
-            Some(Problem::Behind)
+            Some(if self.is_receiving_snapshot { Problem::CatchingUp } else { Problem::Behind })
         } else {
             self.suspended_client.map(Problem::SuspendedClient)
         }
@@ -117,6 +124,11 @@ impl Vitals {
 }
 
 impl Problem {
+    /// Whether somebody should look into it.
+    pub(crate) fn is_fault(self) -> bool {
+        self != Problem::CatchingUp
+    }
+
     /// Whether it keeps the member from storing or applying writes in time.
     pub(crate) fn slows_replication(self) -> bool {
         !matches!(self, Problem::SuspendedClient(_))
@@ -138,6 +150,7 @@ impl fmt::Display for Problem {
                 "it is more than 3 s behind the other members. If it does not catch up, check its \
                  status, its network and its load",
             ),
+            Problem::CatchingUp => f.write_str("it is receiving a snapshot"),
             Problem::SuspendedClient(pid) => write!(
                 f,
                 "its client process {pid} does not respond, and has lost the write lock. Resume \

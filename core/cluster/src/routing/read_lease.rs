@@ -60,8 +60,9 @@ impl ReadLeaseKeeper {
     /// Starts the task without which this node never asks for a lease.
     pub(crate) fn start(self: &Arc<Self>, tasks: &TaskTracker, stop: &CancellationToken) {
         let keeper = self.clone();
-        let run = stop.clone().run_until_cancelled_owned(async move { keeper.run().await });
-        env::spawn_tracked(tasks, run.in_current_span());
+        // It is not eager, because it writes to shared memory, which blocks while the disk hangs.
+        let run = async move { keeper.run().await }.in_current_span();
+        env::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(run));
     }
 
     /// Asks for a lease, after a read needed `round_trip` to learn that it must include `index`.

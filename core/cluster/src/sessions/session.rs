@@ -151,7 +151,7 @@ impl Session {
         deadline: Instant,
     ) -> Result<Option<Opened>> {
         let access = open.access();
-        let Open { database, is_damaged, .. } = open;
+        let Open { database, is_damaged, stamp, .. } = open;
         check_name(&database)?;
         let user = node.replica.store().replicas().add_user(&database);
         self.lock = None;
@@ -161,7 +161,10 @@ impl Session {
             // Opening reports the result.
             _ = node.replica.on_store(move |store| store.replicas().verify(&name)).await;
         }
-        let opened = node.files.opener.open(&database, access, deadline).await;
+        let opened = match node.replica.store().replicas().open_if_unchanged(&database, &stamp) {
+            Some(opened) => Ok(Some(opened)),
+            None => node.files.opener.open(&database, access, deadline).await,
+        };
         node.files.checker.note_activity();
         opened
     }
@@ -316,7 +319,7 @@ impl Session {
             Ok::<_, Error>(committer.result_within(outcome, wait))
         };
         // This thread sends the commit itself, and an application's thread may have a small stack.
-        let submitted = with_stack(|| committer.tasks().help(submit))?;
+        let submitted = with_stack(|| env::run_woken(submit))?;
         let result = submitted.await;
         publish_result(node, &result);
         result
@@ -355,8 +358,13 @@ impl Session {
 
     async fn close(&mut self, node: &Sessions) {
         self.lock = None;
+        // The next connection of that process may continue the session.
+        self.place = None;
+        self.lock_deadline = None;
         if let Some(name) = self.user.take().and_then(User::leave) {
-            _ = node.replica.on_store(move |store| store.release_file(&name)).await;
+            if cfg!(windows) || !node.replica.store().replicas().is_complete(&name) {
+                _ = node.replica.on_store(move |store| store.release_file(&name)).await;
+            }
             node.files.checker.note_activity();
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorumlite_base::env::acceptor::Acceptor;
 use quorumlite_base::env::local_socket::Stream;
-use quorumlite_base::env::{self, InjectedBug};
+use quorumlite_base::env::{self, Eager, InjectedBug};
 use quorumlite_base::frames::{FrameReader, frame, write_all};
 use quorumlite_base::host::is_process_stopped;
 use quorumlite_pages::proto::{MAX_FRAME_BYTES, Reply, Request, SOCKET};
@@ -90,7 +90,7 @@ pub(crate) fn serve(
         }
         session.end(&node);
     };
-    env::spawn_tracked(&sessions.tasks, run.in_current_span());
+    env::spawn_tracked(&sessions.tasks, Eager::new(run.in_current_span()));
 }
 
 /// Returns the process once it is `stopped` while it keeps the writers of a cluster from `lock`.

@@ -6,7 +6,6 @@ use std::iter::once;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorumlite_base::env::TaskGroup;
 use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::Log;
@@ -29,10 +28,6 @@ pub(crate) type Listener = Box<dyn Fn(u64, &[Change]) -> bool + Send>;
 #[derive(Clone)]
 pub struct PageApplier {
     pub(crate) store: Arc<Store>,
-    /// Runs the tasks that take this node's commits to the leader. The committing thread starts
-    /// them and the apply thread finishes them, which saves waking the runtime twice. They have a
-    /// group of their own, because they must not delay Raft.
-    pub commit_tasks: TaskGroup,
     pub index: Arc<CommitIndex>,
     /// By the ID of the commits.
     waiting: Arc<Mutex<HashMap<u64, oneshot::Sender<u64>>>>,
@@ -70,7 +65,6 @@ impl PageApplier {
         index.reset(indexes.applied);
         Ok(PageApplier {
             store,
-            commit_tasks: TaskGroup::new(),
             index,
             waiting: Arc::default(),
             listeners: Arc::default(),

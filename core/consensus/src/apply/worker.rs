@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env::simulation::{self, Observed, Stage, observe};
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorCode, Result};
-use quorumlite_system::{Applied, CommandResult, Database, Writer, is_disk_full, no_space};
+use quorumlite_system::{
+    Applied, CommandResult, Database, EntryKind, Writer, is_disk_full, no_space,
+};
 use tokio::sync::{mpsc, watch};
 
 use super::deferred::Deferred;
@@ -150,8 +152,15 @@ impl ApplyLoop {
 
     /// After a failure the responders are dropped, and so learn that the node has stopped.
     fn apply(&mut self, mut entries: Vec<ToApply>) {
-        let decoded = entries.iter().map(|(entry, _)| codec::decode_entry(entry));
-        let Ok(decoded) = self.guarded(decoded.collect::<Result<Vec<_>>>()) else { return };
+        let Ok(decoded) = self.guarded(decode_first(&entries)) else { return };
+        let later = entries.split_off(decoded.len());
+        self.apply_decoded(entries, decoded);
+        if !later.is_empty() {
+            self.apply_or_defer(later);
+        }
+    }
+
+    fn apply_decoded(&mut self, mut entries: Vec<ToApply>, decoded: Vec<quorumlite_system::Entry>) {
         let Some(last) = decoded.last().map(|last| last.position.index) else { return };
         simulation::delay(Stage::Apply);
         #[cfg(any(test, feature = "testing"))]
@@ -160,6 +169,7 @@ impl ApplyLoop {
         if !self.pages.has_space(&decoded, self.database.usage().is_low()) {
             // The WAL can be reused between smaller batches.
             if entries.len() > 1 {
+                drop(decoded);
                 let later = entries.split_off(entries.len() / 2);
                 self.apply(entries);
                 return self.apply_or_defer(later);
@@ -181,7 +191,7 @@ impl ApplyLoop {
         }
         self.progress.unmeasured_bytes += size_of_all(&entries);
         self.measure_space_if_due();
-        self.pages.commit_tasks.help(|| {
+        env::run_woken(|| {
             for (watch, index) in watches {
                 _ = watch.send(index);
             }
@@ -298,6 +308,23 @@ impl ApplyLoop {
             self.failure.set(error.clone());
         })
     }
+}
+
+/// Decodes as many of `entries` as make a batch. Compressed ones are far larger in memory.
+fn decode_first(entries: &[ToApply]) -> Result<Vec<quorumlite_system::Entry>> {
+    let mut decoded = Vec::with_capacity(entries.len());
+    let mut bytes = 0;
+    for (entry, _) in entries {
+        if bytes >= BATCH_BYTES {
+            break;
+        }
+        let entry = codec::decode_entry(entry)?;
+        if let EntryKind::Commits(commits) = &entry.kind {
+            bytes += commits.changes.iter().map(|change| change.delta.len()).sum::<usize>();
+        }
+        decoded.push(entry);
+    }
+    Ok(decoded)
 }
 
 /// Answers the proposers of `entries`. The later ones may get no result.

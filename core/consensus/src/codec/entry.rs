@@ -77,13 +77,15 @@ pub(crate) fn feature_version_to_entry(feature_version: u32) -> EntryData {
 
 /// The changes in the entry with this body. Other kinds of entry have none.
 pub(crate) fn changes_of(body: &Bytes) -> Result<Vec<Change>> {
-    match body.first() {
-        Some(&COMMITS) => Ok(decode::<Changes>(body.slice(1..), "an entry with commits")?.changes),
-        _ => Ok(Vec::new()),
+    if body.first() != Some(&COMMITS) {
+        return Ok(Vec::new());
     }
+    let Changes { mut changes, .. } = decode(body.slice(1..), "an entry with commits")?;
+    entry_body::decompress(&mut changes)?;
+    Ok(changes)
 }
 
-/// Decodes an entry if it has commits.
+/// Decodes an entry if it has commits. Their deltas may still be compressed.
 pub(crate) fn commits_of(body: &Bytes) -> Result<Option<Commits>> {
     match body.first() {
         Some(&COMMITS) => decode(body.slice(1..), "an entry with commits").map(Some),

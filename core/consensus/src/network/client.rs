@@ -24,6 +24,7 @@ use quorumlite_system::Database;
 use quorumlite_transport::{CallError, Client, Lane, PendingCall};
 
 use super::addresses::Addresses;
+use super::commit_notices::{CommitNotices, LastRequest, Outgoing, WaitingMembers};
 use super::timestamps::TimestampEcho;
 use crate::codec::{self, directory_to_proto};
 use crate::errors::not_ready;
@@ -59,6 +60,7 @@ pub(crate) struct Network {
     pub database: Database,
     pub(crate) freshness: Arc<Freshness>,
     pub(crate) read_leases: Arc<ReadLeases>,
+    pub(crate) waiting_members: Arc<WaitingMembers>,
     pub history: Arc<History>,
     pub(crate) images: Arc<Images>,
     pub(crate) transfers: Arc<Transfers>,
@@ -74,6 +76,7 @@ impl Network {
             database: self.database.clone(),
             freshness: self.freshness.clone(),
             read_leases: self.read_leases.clone(),
+            last_request: self.waiting_members.watch(target.as_str()),
             history: self.history.clone(),
             images: self.images.clone(),
             transfers: self.transfers.clone(),
@@ -111,6 +114,7 @@ pub(crate) struct PeerNetwork {
     database: Database,
     freshness: Arc<Freshness>,
     read_leases: Arc<ReadLeases>,
+    last_request: LastRequest,
     history: Arc<History>,
     images: Arc<Images>,
     transfers: Arc<Transfers>,
@@ -279,13 +283,24 @@ struct Pipeline<'a, S> {
     input: S,
     input_ended: bool,
     in_flight: VecDeque<InFlight>,
+    notices: CommitNotices,
 }
 
-impl<S> Pipeline<'_, S>
+impl<'a, S> Pipeline<'a, S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
-    async fn send(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
+    fn new(network: &'a PeerNetwork, input: S) -> Self {
+        let notices = CommitNotices::new(network.last_request.clone());
+        Pipeline { network, input, input_ended: false, in_flight: VecDeque::new(), notices }
+    }
+
+    async fn send(&mut self, outgoing: Outgoing) -> RpcResult<()> {
+        let (rpc, echo) = match outgoing {
+            Outgoing::Current(rpc) => (rpc, self.network.echo.to_proto()),
+            Outgoing::Behind(rpc) => (rpc, proto::TimestampEcho::default()),
+            Outgoing::Nothing => return Ok(()),
+        };
         let first = rpc.entries.first().map_or(0, |e| e.log_id.index);
         if self.network.retention.is_abandoned(first) {
             return Err(too_far_behind());
@@ -318,7 +333,7 @@ where
                 })
                 .collect(),
             quorum_age_ms: Some(milliseconds(self.network.freshness.quorum_age())),
-            echo: Some(self.network.echo.to_proto()),
+            echo: Some(echo),
             read_lease_horizon_ms: self.network.read_leases.horizon_ms(),
             prev_checksum,
             directory: directory_to_proto(self.network.directory),
@@ -342,14 +357,30 @@ where
         Ok(())
     }
 
+    /// Waits for Raft's next append, or for a commit index that is due. Cancel safe.
+    async fn next_outgoing(&mut self) -> Outgoing {
+        tokio::select! {
+            biased;
+            rpc = self.input.next() => match rpc {
+                // Each heartbeat needs its answer.
+                Some(rpc) if self.network.lane != Lane::Data => return Outgoing::Current(rpc),
+                Some(rpc) => return self.notices.filter(rpc),
+                None => self.input_ended = true,
+            },
+            () = self.notices.due() => {}
+        }
+        self.notices.release().map_or(Outgoing::Nothing, Outgoing::Behind)
+    }
+
     async fn next(&mut self) -> Option<RpcResult<AppendResult<TypeConfig>>> {
+        let network = self.network;
         loop {
             let Some(mut oldest) = self.in_flight.pop_front() else {
                 if self.input_ended {
                     return None;
                 }
-                let rpc = self.input.next().await?;
-                if let Err(e) = self.send(rpc).await {
+                let outgoing = self.next_outgoing().await;
+                if let Err(e) = self.send(outgoing).await {
                     return Some(Err(e));
                 }
                 continue;
@@ -358,26 +389,21 @@ where
             let full = self.input_ended
                 || self.in_flight.len() + 1 >= WINDOW
                 || oldest.bytes + later >= WINDOW_BYTES;
-            let rpc = tokio::select! {
+            let outgoing = tokio::select! {
                 biased;
-                answer = &mut oldest.answer => return Some(oldest.finish(answer, &self.network.echo)),
-                rpc = self.input.next(), if !full => rpc,
+                answer = &mut oldest.answer => return Some(oldest.finish(answer, &network.echo)),
+                outgoing = self.next_outgoing(), if !full => outgoing,
                 // The answer may take minutes, and the log is not purged before this stream has
                 // ended.
-                () = self.network.retention.abandoned(oldest.first) => {
+                () = network.retention.abandoned(oldest.first) => {
                     return Some(Err(too_far_behind()));
                 }
             };
             self.in_flight.push_front(oldest);
-            match rpc {
-                None => self.input_ended = true,
-                Some(rpc) => {
-                    if let Err(e) = self.send(rpc).await {
-                        // Drain the appends in flight, then end the stream.
-                        tracing::debug!(error = %e, "an append was not sent");
-                        self.input_ended = true;
-                    }
-                }
+            if let Err(e) = self.send(outgoing).await {
+                // Drain the appends in flight, then end the stream.
+                tracing::debug!(error = %e, "an append was not sent");
+                self.input_ended = true;
             }
         }
     }
@@ -410,8 +436,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _option: RPCOption,
     ) -> RpcResult<AppendResult<TypeConfig>> {
         let input = futures_util::stream::iter([rpc]);
-        let mut pipeline =
-            Pipeline { network: self, input, input_ended: false, in_flight: VecDeque::new() };
+        let mut pipeline = Pipeline::new(self, input);
         let not_sent = || Err(Unreachable::from_string("the append was not sent").into());
         pipeline.next().await.unwrap_or_else(not_sent)
     }
@@ -436,8 +461,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             }));
             return Box::pin(async { Ok(failure) });
         }
-        let pipeline =
-            Pipeline { network: self, input, input_ended: false, in_flight: VecDeque::new() };
+        let pipeline = Pipeline::new(self, input);
         let results = futures_util::stream::unfold(Some(pipeline), |state| async move {
             let mut pipeline = state?;
             let result = pipeline.next().await?;

@@ -92,7 +92,7 @@ impl RaftService {
         *self.contact.borrow()
     }
 
-    /// Notifies when a leader makes contact after a long silence.
+    /// Notifies when a leader makes contact after a long silence, or loses or regains its majority.
     pub(crate) fn contacts(&self) -> watch::Receiver<Option<Instant>> {
         self.contact.subscribe()
     }
@@ -107,6 +107,15 @@ impl RaftService {
             let before = last.replace(env::now());
             before.is_none_or(|at| env::since(at) >= self.raft.timing.leader_timeout())
         });
+    }
+
+    /// To the watchers, a leader that loses or regains its majority is like one that goes or comes.
+    fn record_leader_quorum_age(&self, age_ms: u64) {
+        let is_cut_off = |ms| Duration::from_millis(ms) >= self.raft.timing.leader_timeout();
+        let before_ms = self.leader_quorum_age_ms.swap(age_ms, Ordering::Relaxed);
+        if is_cut_off(before_ms) != is_cut_off(age_ms) {
+            self.contact.send_modify(|_| {});
+        }
     }
 
     pub(crate) fn check_admitted(&self) -> Result<()> {
@@ -230,7 +239,7 @@ impl RaftService {
             self.follower_clock.sent(request.echo).and_then(|at| at.checked_sub(quorum_age));
         if rpc.vote >= self.vote() {
             let age_ms = request.quorum_age_ms.filter(|age| *age != u64::MAX).unwrap_or(0);
-            self.leader_quorum_age_ms.store(age_ms, Ordering::Relaxed);
+            self.record_leader_quorum_age(age_ms);
         }
         let response = if rpc.entries.is_empty() {
             self.heartbeat(rpc).await?

@@ -2,17 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
+use quorumlite_base::env;
 use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::status::SnapshotProgress;
 use quorumlite_base::sync::Mutex;
+use quorumlite_pages::Progress;
 use quorumlite_pages::proto::{FetchRequest, FetchResponse};
+
+/// A transfer has stalled after this long without a response.
+const STALL_TIME: Duration = Duration::from_secs(10);
 
 /// Tracks the snapshots that one node receives and sends.
 pub struct Transfers {
     node_id: String,
     events: Events,
     incoming: Mutex<Option<SnapshotProgress>>,
+    /// The log messages about that transfer, and when it last advanced.
+    receiving: Mutex<Option<(Progress, Instant)>>,
     outgoing: Mutex<BTreeMap<String, SnapshotProgress>>,
     sent: AtomicU64,
     installed: AtomicU64,
@@ -24,6 +32,7 @@ impl Transfers {
             node_id: node_id.to_owned(),
             events,
             incoming: Mutex::default(),
+            receiving: Mutex::default(),
             outgoing: Mutex::default(),
             sent: AtomicU64::new(0),
             installed: AtomicU64::new(0),
@@ -33,6 +42,12 @@ impl Transfers {
     /// The progress of the current or last transfer to this node.
     pub fn incoming(&self) -> Option<SnapshotProgress> {
         self.incoming.lock().clone()
+    }
+
+    /// Whether a transfer to this node is advancing, or has just ended.
+    pub fn is_receiving(&self) -> bool {
+        let receiving = self.receiving.lock();
+        receiving.as_ref().is_some_and(|(_, advanced)| env::since(*advanced) < STALL_TIME)
     }
 
     /// The progress of the members that this leader has told to install a snapshot, by their name.
@@ -54,6 +69,8 @@ impl Transfers {
     /// Records the start of a transfer to this node, whose system database has `bytes`.
     pub(super) fn begin_receiving(&self, bytes: u64) {
         *self.incoming.lock() = Some(no_progress(bytes));
+        let progress = Progress::begin("copying the databases from the cluster".to_owned());
+        *self.receiving.lock() = Some((progress, env::now()));
         self.events.send(begun(&self.node_id, bytes));
     }
 
@@ -65,8 +82,12 @@ impl Transfers {
     }
 
     pub(super) fn record_received(&self, request: &FetchRequest, response: &FetchResponse) {
-        if let Some(progress) = &mut *self.incoming.lock() {
-            advance(progress, request, response);
+        let mut incoming = self.incoming.lock();
+        let Some(incoming) = &mut *incoming else { return };
+        advance(incoming, request, response);
+        if let Some((progress, advanced)) = &mut *self.receiving.lock() {
+            progress.advance(incoming.present_bytes, incoming.total_bytes);
+            *advanced = env::now();
         }
     }
 

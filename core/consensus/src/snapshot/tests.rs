@@ -430,6 +430,7 @@ async fn nothing_is_kept_for_a_member_that_does_not_respond() {
         database: database.clone(),
         freshness: Arc::default(),
         read_leases: Arc::default(),
+        waiting_members: Arc::default(),
         history: Arc::new(History::new(log.clone(), database.clone(), dir.path())),
         images: Arc::new(Images::new(database.clone(), transfers())),
         transfers: transfers(),

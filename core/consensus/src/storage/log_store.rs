@@ -10,7 +10,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{OptionalSend, RaftTypeConfig};
 use prost::Message;
 use quorumlite_base::env::simulation::{Observed, observe};
-use quorumlite_base::env::{InjectedBug, TaskGroup, blocking};
+use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::Result;
 use quorumlite_log::{Log, LogPosition, Record};
 use quorumlite_system::Database;
@@ -30,16 +30,14 @@ const MAX_REPLICATION_BYTES: usize = 2 * 1024 * 1024;
 pub(crate) struct LogStore {
     log: Log,
     database: Database,
-    tasks: TaskGroup,
     fast_path: FastPath,
     /// Appends that are not durable yet.
     appending: Arc<AtomicUsize>,
 }
 
 impl LogStore {
-    /// `tasks` is Raft's task group.
-    pub(crate) fn new(log: Log, database: Database, tasks: TaskGroup, fast_path: FastPath) -> Self {
-        LogStore { log, database, tasks, fast_path, appending: Arc::default() }
+    pub(crate) fn new(log: Log, database: Database, fast_path: FastPath) -> Self {
+        LogStore { log, database, fast_path, appending: Arc::default() }
     }
 
     fn read(&self, range: std::ops::Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
@@ -240,14 +238,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 .append(records, Box::new(drop))
                 .map(|()| callback.io_completed(Ok(())));
         }
-        let tasks = self.tasks.clone();
         let appending = self.appending.clone();
         appending.fetch_add(1, Ordering::Relaxed);
         let done = move |result: io::Result<()>| {
             // The log thread is about to idle, so running Raft's tasks here is cheaper than waking
             // another.
             if appending.fetch_sub(1, Ordering::Relaxed) == 1 && result.is_ok() {
-                return tasks.help(|| callback.io_completed(result));
+                return env::run_woken(|| callback.io_completed(result));
             }
             callback.io_completed(result);
         };

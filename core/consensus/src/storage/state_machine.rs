@@ -265,5 +265,3 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
         Ok(Snapshot { meta, snapshot: SnapshotData::Live(self.database.clone()) })
     }
 }
-
-pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;

@@ -36,12 +36,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
         let (database, writer) = Database::open(dir.path()).expect("a database");
         let (machine, thread) = StateMachine::start(dir.path(), database.clone(), writer, &log)
             .expect("an apply thread");
-        let store = LogStore::new(
-            log.clone(),
-            database.clone(),
-            quorumlite_base::env::TaskGroup::new(),
-            machine.fast_path(),
-        );
+        let store = LogStore::new(log.clone(), database.clone(), machine.fast_path());
         Ok((Guard { log, database, _thread: thread, _dir: dir }, store, machine))
     }
 }

@@ -15,7 +15,7 @@ use super::history::History;
 use crate::checksum_file::Stamp;
 use crate::page::Position;
 use crate::proto::State;
-use crate::writer::Writer;
+use crate::writer::{NewFile, Writer};
 
 pub(super) struct Database {
     pub(super) name: String,
@@ -54,6 +54,16 @@ pub(super) struct FileState {
     pub(super) change: Option<ExternalChange>,
     /// The file from which the database could not be restored.
     pub(super) rejected: Option<Stamp>,
+    pub(super) staged: Option<Staged>,
+}
+
+/// A new file with the first chunks of the commit that creates the database.
+pub(super) struct Staged {
+    /// That of the commit.
+    pub(super) version: u64,
+    /// How many chunks it has.
+    pub(super) parts: u32,
+    pub(super) file: NewFile,
 }
 
 /// The database file when it was last known to be right.

@@ -19,7 +19,7 @@ use crate::files::{Paths, remove};
 use crate::page::{EmptyDatabase, Pages, Shape, empty_database};
 use crate::places::Places;
 use crate::proto::{Change, State};
-use crate::writer::Writer;
+use crate::writer::{NewFile, Writer};
 
 /// A transaction that has written this much to the WAL takes no further commit.
 const BATCH_BYTES: u64 = 8 << 20;
@@ -112,8 +112,7 @@ impl Entries {
         max_bytes: u64,
     ) -> Result<&'a [Commit]> {
         let mut transaction = writer.begin()?;
-        let recent = self.recent.lock().clone();
-        let mut parts = PartReader { entries: self, recent, last_read: None };
+        let mut parts = PartReader::new(self);
         for (number, commit) in commits.iter().enumerate() {
             if commit.state.is_independent() {
                 transaction.resize(Shape { page_count: 1, ..state.shape() })?;
@@ -135,6 +134,15 @@ impl Entries {
         }
         transaction.commit(state.position())?;
         Ok(&[])
+    }
+
+    /// Applies `parts` of the commit that creates `file`.
+    pub(super) fn write_new(&self, file: &mut NewFile, parts: &[LogLocation]) -> Result<()> {
+        let mut reader = PartReader::new(self);
+        for part in parts {
+            file.apply(Delta::parse(&reader.read(*part)?.delta)?)?;
+        }
+        Ok(())
     }
 
     /// Brings the earlier version of the database `name` at `path` to `state`. The file then needs
@@ -208,7 +216,11 @@ impl Entries {
     }
 }
 
-impl PartReader<'_> {
+impl<'a> PartReader<'a> {
+    fn new(entries: &'a Entries) -> PartReader<'a> {
+        PartReader { entries, recent: entries.recent.lock().clone(), last_read: None }
+    }
+
     fn read(&mut self, part: LogLocation) -> Result<&Change> {
         Ok(self.entry(part.index)?.get(part.slot).ok_or(Error::Malformed)?)
     }

@@ -191,6 +191,12 @@ impl History {
         self.upload_of(version).map(|upload| upload.parts.clone()).unwrap_or_default()
     }
 
+    /// Whether chunks of the commit `version` are still coming, or the file may still lack it.
+    pub(super) fn expects(&self, version: u64) -> bool {
+        let is_unsynced = self.unsynced.iter().any(|commit| commit.state.version == version);
+        is_unsynced || self.chunks(version, CHUNK_RETENTION) > 0
+    }
+
     fn upload_of(&self, version: u64) -> Option<&Upload> {
         self.upload.as_ref().filter(|upload| upload.version == version)
     }

@@ -198,6 +198,7 @@ impl KeptFiles {
     /// Removes what belongs to a dropped database, except for another program's file at its path.
     pub(super) fn remove_remains(&self, paths: &Paths) -> Result<()> {
         self.retire_own_wal(paths)?;
+        _ = remove(&paths.partial());
         if stamp_at(&paths.database).is_none() {
             remove(&paths.beside("-wal"))?;
             remove(&paths.beside("-shm"))?;

@@ -124,6 +124,7 @@ impl Store {
         read_entry: ReadEntry,
     ) -> Result<Store> {
         let store = Store::assemble(places, log, read_entry)?;
+        replicas::remove_staged_files(store.places.dir());
         let synced = store.synced.load(!catalog.is_empty())?.max(log.purged);
         for index in synced + 1..=log.applied {
             // The catalog shows below which databases an unreadable entry has changed.
@@ -197,6 +198,10 @@ impl Store {
         // Only now, so that whoever reads the index finds its entries in the histories.
         self.catalog.set_applied(last);
 
+        let changes = new_entries.clone().flat_map(|(_, changes)| changes);
+        for chunk in changes.filter(|change| change.is_chunk) {
+            self.replicas.stage(chunk);
+        }
         let is_recovering = applied < self.catalog.logged();
         for database in changed.values() {
             self.synced.note_use();
@@ -254,6 +259,7 @@ impl Store {
     /// Whether [`Store::sync`] has something to do, now or after a while. This does not block.
     pub fn has_work(&self) -> bool {
         self.replicas.has_unsettled_files()
+            || self.replicas.has_staged_files()
             || self.catalog.has_unsynced_commits()
             || !self.served.is_empty()
             || !self.problems().is_empty()
@@ -352,6 +358,17 @@ impl Store {
     pub fn chunks(&self, name: &str, version: u64, max_age: Duration) -> u32 {
         let Some(database) = self.catalog.get(name) else { return 0 };
         database.history.lock().chunks(version, max_age)
+    }
+
+    /// How much of a new database the chunks before `change` have. A replica that stages them
+    /// has the disk space for that much already.
+    pub fn staged_bytes(&self, change: &Change) -> u64 {
+        let Some(database) = self.catalog.get(&change.database) else { return 0 };
+        let history = database.history.lock();
+        if change.chunks == 0 || history.state.exists() {
+            return 0;
+        }
+        history.uploaded_pages() * u64::from(change.result().page_size)
     }
 
     /// The size of all databases in bytes.

@@ -246,9 +246,11 @@ impl Writer {
         if truncates || (!self.has_wal_header && self.files.wal.len()? > MAX_KEPT_WAL_BYTES) {
             self.has_wal_header = false;
             self.files.wal.set_len(0)?;
+            self.has_truncated_wal = true;
         } else if !self.has_wal_header {
             // With the old header, a recovery would apply the old frames to a file copied over this
             // one.
+            self.has_truncated_wal = false;
             self.files.wal.write(0, &self.state.header())?;
         }
         Ok(true)

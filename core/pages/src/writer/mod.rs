@@ -2,6 +2,7 @@
 
 mod checkpoint;
 mod detach;
+mod new_file;
 mod recovery;
 mod transaction;
 
@@ -10,6 +11,7 @@ use std::io;
 
 use quorumlite_base::host::folder::{FileId, TrackedPath};
 
+pub(crate) use self::new_file::NewFile;
 pub use self::transaction::Transaction;
 use crate::checksum_file::Stamp;
 use crate::error::{Error, Result};
@@ -45,6 +47,8 @@ pub struct Writer {
     has_stale_checksums: bool,
     /// The WAL file has the header of `state`, and that is synced.
     has_wal_header: bool,
+    /// The WAL file has no bytes.
+    has_truncated_wal: bool,
     /// Until the first sync, the number of frames that an earlier writer has left.
     inherited_frames: Option<u32>,
     /// This writer has created the database file, and has synced it and its name.
@@ -162,6 +166,10 @@ impl Writer {
     /// no sync.
     pub(crate) fn is_sealed(&self) -> bool {
         self.sealed.is_some() && self.sealed == self.position
+    }
+
+    pub(crate) fn has_truncated_wal(&self) -> bool {
+        self.has_truncated_wal
     }
 
     pub(crate) fn has_failed_sync(&self) -> bool {

@@ -4,14 +4,12 @@ use std::path::Path;
 use std::{fs, io};
 
 use quorumlite_base::host::folder::{FileId, TrackedPath};
-use quorumlite_base::host::private::{self, Existing};
-use quorumlite_base::host::system;
 
 use super::{Writer, free_mark};
-use crate::checksum_file::{ChecksumFile, Stamp};
+use crate::checksum_file::Stamp;
 use crate::error::{Error, Result};
 use crate::file::{File, Lock, at};
-use crate::files::{Files, Paths, remove, remove_journals, sync_folder_of};
+use crate::files::{Files, Paths, remove, remove_journals};
 use crate::lock_file::{LockFile, PLAIN_SHARED_BYTES};
 use crate::page::{
     MAGIC, Pages, Position, Shape, empty_database, is_page_size, page_checksum, sum_of_checksums,
@@ -59,49 +57,6 @@ impl Writer {
         let mut writer = Writer::open(paths, None)?;
         writer.has_created_file = true;
         Ok(writer)
-    }
-
-    /// Creates a sealed database with the `content` of `position`, where there is no file. This
-    /// needs far fewer syncs than a transaction on an empty database. After a crash the file is
-    /// missing or complete.
-    ///
-    /// # Errors
-    /// `ChecksumMismatch`; `Io`, which is `AlreadyExists` if another program has created the file.
-    pub(crate) fn create_sealed(
-        paths: &Paths,
-        shape: Shape,
-        content: &[u8],
-        position: Position,
-    ) -> Result<()> {
-        let pages = (1..).zip(content.chunks(shape.check()?.page_size as usize));
-        let sums: Vec<_> = pages.map(|(number, page)| page_checksum(number, page)).collect();
-        if sum_of_checksums(&sums).wrapping_add(shape.checksum()) != position.checksum {
-            return Err(Error::ChecksumMismatch);
-        }
-        let partial = paths.partial();
-        let create = || {
-            private::create_file(&partial, Existing::Truncate).map_err(at(&partial))?;
-            let database = File::open_existing(&partial, true)?;
-            database.write(0, content)?;
-            let checksums = ChecksumFile(File::open_beside(&paths.checksums, &database)?.into());
-            checksums.0.set_len(0)?;
-            checksums.set_checksums(1, &sums)?;
-            checksums.set_intent(None, position)?;
-            checksums.set_stamp(Stamp::renew(&database)?)?;
-            database.sync()?;
-            checksums.0.sync()?;
-            drop(database);
-            // A database without a checksum file would count as the application's.
-            sync_folder_of(&paths.checksums)?;
-            if file_size(&paths.database)?.is_some() {
-                return Err(at(&paths.database)(io::ErrorKind::AlreadyExists.into()));
-            }
-            remove_journals(paths)?;
-            system::rename(&partial, &paths.database).map_err(at(&paths.database))?;
-            sync_folder_of(&paths.database)?;
-            checksums.set_seal(position)
-        };
-        create().inspect_err(|_| _ = remove(&partial))
     }
 
     /// Opens an existing database. `synced` is its position at the last [`Writer::sync`], if the
@@ -172,6 +127,7 @@ impl Writer {
             tracked,
             stamp: Some(Stamp::of(&files.database)?),
             change: files.index.header().map_or(0, |header| header.change()),
+            has_truncated_wal: files.wal.len()? == 0,
             files,
             state,
             frames: pages.into_iter().zip(1..).collect(),
@@ -281,7 +237,7 @@ impl Writer {
 }
 
 /// `None` if the file does not exist.
-fn file_size(path: &Path) -> Result<Option<u64>> {
+pub(super) fn file_size(path: &Path) -> Result<Option<u64>> {
     match fs::metadata(path) {
         Ok(found) => Ok(Some(found.len())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -44,6 +44,7 @@ impl Writer {
         self.check_not_failed()?;
         self.sealed = None;
         self.restart_wal(false)?;
+        self.has_truncated_wal = false;
         if !self.has_wal_header {
             // If the old header outlived a power cut, it would make some of the old frames valid
             // again.

@@ -15,6 +15,7 @@ mod large_wal;
 mod links;
 #[cfg(unix)]
 mod logged;
+mod new_files;
 mod other_programs;
 mod snapshots;
 mod transfers;

@@ -8,7 +8,7 @@ use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Access, Empty, Open, Opened};
-use quorumlite_pages::{DATABASE_DESCRIPTORS, SharedMemory, names};
+use quorumlite_pages::{DATABASE_DESCRIPTORS, Reader, SharedMemory, file_stamp, names};
 
 use super::idle::IdleState;
 use super::{Connection, Lock};
@@ -23,7 +23,7 @@ const OPENING_DESCRIPTORS: usize = 2 * DATABASE_DESCRIPTORS + 1;
 pub(super) struct OpenFiles {
     /// The shared memory of the node that has answered the request to open them.
     pub(super) memory: Arc<SharedMemory>,
-    epoch: u64,
+    pub(super) epoch: u64,
     database: Option<FileId>,
 }
 
@@ -68,7 +68,10 @@ impl Connection {
         self.client.check_may_block()?;
         let reserve = || budget::reserve(OPENING_DESCRIPTORS, self.options.timeout);
         let _reservation = self.is_private.then(reserve).transpose()?;
-        let opened = self.attach(is_damaged).and_then(|opened| self.open_readers(&opened));
+        let spare = if is_damaged { None } else { self.take_spare() };
+        let stamp = spare.as_ref().and_then(|_| file_stamp(self.path())).unwrap_or_default();
+        let attached = self.attach(Open { is_damaged, stamp, ..Open::default() });
+        let opened = attached.and_then(|opened| self.open_readers(&opened, spare));
         if self.is_private {
             // The node has kept the writer open for this.
             self.client.notify(Call::Unlock(Empty {}));
@@ -76,11 +79,15 @@ impl Connection {
         opened
     }
 
-    fn open_readers(&mut self, opened: &Opened) -> Result<()> {
+    /// `spare` has files that are open already, and the epoch in which they were opened.
+    fn open_readers(&mut self, opened: &Opened, spare: Option<(Reader, u64)>) -> Result<()> {
         // A link may have been added, changed or removed.
         self.paths = self.mount.places.paths(&self.name);
         let database = FileId::at(self.path()).ok();
-        if opened.id != 0 {
+        let spare = spare.filter(|(_, epoch)| *epoch == opened.epoch && opened.id != 0);
+        if let Some((reader, _)) = spare {
+            self.snapshot.use_reader(reader);
+        } else if opened.id != 0 {
             self.snapshot.open_files(self.mount.reader(&self.paths, opened)?)?;
         }
         let memory = self.mount.memory(opened)?;
@@ -90,15 +97,16 @@ impl Connection {
 
     /// Connects to the node unless it is connected, and chooses the database. The files stay open.
     pub(super) fn reattach(&mut self) -> Result<()> {
-        self.attach(false).map(drop)
+        self.attach(Open::default()).map(drop)
     }
 
-    fn attach(&mut self, is_damaged: bool) -> Result<Opened> {
+    /// Adds the database and the access to `open`.
+    fn attach(&mut self, open: Open) -> Result<Opened> {
         // The request releases it.
         self.lock = Lock::Free;
         self.client.connect(|| self.mount.connect())?;
         self.idle.has_left_node = false;
-        let open = Open { database: self.name.clone(), is_damaged, access: self.access.into() };
+        let open = Open { database: self.name.clone(), access: self.access.into(), ..open };
         let opened = self.call(Call::Open(open))?.opened.ok_or_else(not_replicated)?;
         if self.access == Access::Create {
             // A later deletion is not this connection's work.

@@ -3,7 +3,8 @@
 //! A transaction takes a snapshot (`reading.rs`) of the files that the node has named (`files.rs`).
 //! To write, it takes the write lock (`write_lock.rs`), which may come with the pending commits of
 //! earlier holders (`pending.rs`), and then sends its pages to the node (`commit.rs`). Between
-//! transactions, its descriptors may be closed (`idle.rs`).
+//! transactions, its descriptors may be closed (`idle.rs`), and in the end the next connection may
+//! get them (`spare.rs`).
 //!
 //! Invariants:
 //! - SQLite's page cache is dropped unless it holds the version that a transaction reads.
@@ -20,6 +21,7 @@ mod locking_mode;
 mod page_cache;
 mod pending;
 mod reading;
+mod spare;
 mod wal_limit;
 mod write_lock;
 
@@ -30,7 +32,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use quorumlite_base::error::Result;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Access, Empty, Grant, Reply};
-use quorumlite_pages::{Paths, Shape};
+use quorumlite_pages::{Paths, Reader, Shape};
 
 use self::commit::Attachment;
 use self::files::{OpenFiles, Process};
@@ -207,9 +209,14 @@ impl Drop for Connection {
     /// As in SQLite, the database file is complete once its last connection has closed.
     fn drop(&mut self) {
         self.become_active();
-        // It would keep the node from emptying the WAL.
-        self.snapshot = Snapshot::default();
-        _ = self.client.call(Call::Close(Empty {}), self.options.timeout);
+        // Its snapshot would keep the node from emptying the WAL.
+        let reader = std::mem::take(&mut self.snapshot).into_reader();
+        let leaves_spare = self.may_leave_spare();
+        let reader = reader.filter(|_| leaves_spare).and_then(Reader::suspend);
+        let closed = self.client.call(Call::Close(Empty {}), self.options.timeout);
+        if leaves_spare && closed.is_ok() {
+            self.leave_spare(reader);
+        }
         self.mount.close();
     }
 }

@@ -17,6 +17,7 @@ use crate::lock_file::LockFile;
 use crate::markers::BusyMarker;
 use crate::page::{Pages, set_shows_wal, shows_wal};
 use crate::places::Places;
+use crate::progress::Progress;
 use crate::proto::Change;
 use crate::store::catalog::Catalog;
 use crate::store::disk::open_existing;
@@ -139,7 +140,11 @@ impl Adoption {
     ) -> Result<()> {
         let shape = writer.shape();
         let encoder = ChangeEncoder { database: name, base: self.catalog.state(name), shape };
-        let read = |number, page: &mut [u8]| Ok(writer.read(number, page)?);
+        let mut progress = Progress::begin(format!("copying the database {name:?} to the cluster"));
+        let read = |number, page: &mut [u8]| {
+            progress.advance(u64::from(number - 1) * page.len() as u64, shape.bytes());
+            Ok(writer.read(number, page)?)
+        };
         let content = encoder.encode(None, 1..=shape.page_count, read, &mut send)?;
         let adopted = content.result();
         let mut first_page = shape.zeros();

@@ -8,6 +8,7 @@ mod loan;
 mod notice;
 mod opening;
 mod replay;
+mod staging;
 mod sync;
 
 use std::collections::BTreeMap;
@@ -15,10 +16,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::budget;
+use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 
 pub(super) use self::loan::Loan;
+pub(super) use self::staging::remove_staged_files;
 use super::catalog::Catalog;
 use super::database::{Database, FileState, Pin, User};
 use super::disk::stamp_at;
@@ -29,6 +32,7 @@ use super::open_files::OpenFiles;
 use super::status::Status;
 use super::undo::Undo;
 use super::written_files::WrittenFiles;
+use crate::checksum_file::Stamp;
 use crate::files::DATABASE_DESCRIPTORS;
 use crate::page::{Pages, Position, Shape};
 use crate::places::Places;
@@ -133,6 +137,34 @@ impl Replicas {
             }
         }
         Ok(Found::Ready(Opened { id: state.id, epoch, owner: self.status.memory().owner() }))
+    }
+
+    /// What [`Replicas::inspect`] would find, if the database file has this `stamp` because this
+    /// node has left it so, and has every applied commit. This does not block.
+    pub fn open_if_unchanged(&self, name: &str, stamp: &[u64]) -> Option<Opened> {
+        let stamp = Stamp::File(stamp.try_into().ok()?);
+        // A file that falls behind from now on changes the epoch after this.
+        let epoch = self.status.memory().epoch();
+        let database = self.catalog.database(name);
+        let mut file = database.file.try_lock()?;
+        self.check_available(&file).ok()?;
+        let state = database.state();
+        let is_unchanged = file.writer.as_ref()?.stamp() == Some(stamp)
+            && file.position() == Some(state.position())
+            && !file.is_damaged
+            && !database.has_problem();
+        if !is_unchanged {
+            return None;
+        }
+        file.used = Some(env::now());
+        Some(Opened { id: state.id, epoch, owner: self.status.memory().owner() })
+    }
+
+    /// Whether the file of `name` is known to be complete, with an empty WAL. This does not block.
+    pub fn is_complete(&self, name: &str) -> bool {
+        let database = self.catalog.database(name);
+        let Some(file) = database.file.try_lock() else { return false };
+        file.writer.as_deref().is_some_and(Writer::has_truncated_wal)
     }
 
     /// Lets a connection see `name` as absent, if the applied log has no such database and the file

@@ -96,6 +96,8 @@ impl Replicas {
     ) -> Result<Box<Writer>> {
         let paths = self.places.paths(name);
         prepare_folders(&paths)?;
+        // A crash may have left it.
+        _ = remove(&paths.partial());
         let permissions = fs::metadata(&paths.database).map(|found| found.permissions());
         match own {
             Some(writer) if writer.shape().page_size == page_size => return Ok(writer),

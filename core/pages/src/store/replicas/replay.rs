@@ -16,7 +16,7 @@ use crate::origin::Origin;
 use crate::page::{Pages, Position};
 use crate::proto::State;
 use crate::store::database::{Database, FileState, Seen};
-use crate::store::disk::{stamp_at, stored_origin};
+use crate::store::disk::{open_existing, stamp_at, stored_origin};
 use crate::store::errors::{damaged, missed_commits};
 use crate::store::history::Commit;
 
@@ -214,11 +214,22 @@ impl Replicas {
             self.check_mounted(name, &commits[0])?;
             file.change = None;
             let own = file.writer.take().filter(|_| is_ours);
-            let writer = self.writer_to_overwrite(name, own, state.page_size)?;
+            let paths = self.places.paths(name);
+            let is_large =
+                commits[0].parts.len() > 1 && commits[0].state.page_size == state.page_size;
+            let (writer, commits) = if is_large && own.is_none() && !paths.database.exists() {
+                self.status.memory().visible_index.fetch_max(state.index, SeqCst);
+                self.create_file(name, file, &commits[0])?;
+                let writer = open_existing(&paths, Some(commits[0].state.position()))?;
+                (writer.ok_or(crate::Error::NotADatabase)?, &commits[1..])
+            } else {
+                file.staged = None;
+                (self.writer_to_overwrite(name, own, state.page_size)?, commits)
+            };
             self.open.add(database, file, writer);
             file.is_damaged = false;
             // The checksum file may be new. The first commit syncs it.
-            if stored_origin(&self.places.paths(name)).is_none() {
+            if stored_origin(&paths).is_none() {
                 self.record_origin(name, file);
             }
             return self.write(file, commits, state);

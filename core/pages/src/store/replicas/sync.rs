@@ -29,6 +29,7 @@ impl Replicas {
     /// Makes the applied commits durable, and seals or closes the idle databases.
     pub(in crate::store) fn sync_all(&self) {
         for database in self.catalog.all() {
+            self.expire_staged(&database);
             // A failure has become the problem of the database, or the next sync tries again.
             _ = self.sync(&database, |file| self.ending_if_idle(&database, file));
         }
@@ -161,6 +162,7 @@ impl Replicas {
             file.writer = None;
             file.is_evicted = false;
             file.change = None;
+            file.staged = None;
         }
         self.open.clear();
     }

@@ -17,7 +17,7 @@ use crate::store::database::Seen;
 use crate::store::disk::{prepare_folders, stamp_at};
 use crate::store::errors::unavailable;
 use crate::store::replicas::{Found, Loan};
-use crate::writer::Writer;
+use crate::writer::{NewFile, Writer};
 
 /// The store that a database is fetched from.
 struct Source<'a, Call> {
@@ -80,9 +80,13 @@ impl Transfers {
         self.announce_new_content(&loan, readable, state);
         let own = loan.writer.take().filter(|_| position.is_some());
         let paths = self.places.paths(name);
-        let is_complete = first.next_page > state.page_count;
-        if own.is_none() && is_complete && !paths.database.exists() {
-            return self.create_at_once(&loan, &paths, &first, state);
+        if own.is_none() && !paths.database.exists() {
+            prepare_folders(&paths)?;
+            let mut file = NewFile::create(paths.partial(), state.shape())?;
+            source.copy_pages(first, state, |number, page| file.put(number, page))?;
+            file.finish(&paths, state.position())?.set_seal(state.position())?;
+            self.record_creation(&loan, &paths, state);
+            return Ok(());
         }
         let writer = self.replicas.writer_to_overwrite(name, own, state.page_size)?;
         let writer = loan.writer.insert(writer);
@@ -139,23 +143,13 @@ impl Transfers {
         }
     }
 
-    /// Creates a missing file from the only `response`, which needs fewer syncs than a transaction.
-    fn create_at_once(
-        &self,
-        loan: &Loan<'_>,
-        paths: &Paths,
-        response: &FetchResponse,
-        state: State,
-    ) -> Result<()> {
-        prepare_folders(paths)?;
-        let content = content_of(response, state)?;
-        Writer::create_sealed(paths, state.shape(), &content, state.position())?;
+    /// Records that the lent file is new, and in `state`.
+    fn record_creation(&self, loan: &Loan<'_>, paths: &Paths, state: State) {
         let mut file = loan.database.file.lock();
         file.is_damaged = false;
         file.change = None;
         file.volume = self.places.volume_of(&loan.database.name);
         file.seen = stamp_at(&paths.database).map(|stamp| Seen { stamp, version: state.version });
-        Ok(())
     }
 }
 
@@ -180,22 +174,32 @@ impl<Call: FnMut(FetchRequest) -> Result<FetchResponse>> Source<'_, Call> {
         writer.record_intent(state.position())?;
         let mut transaction = writer.begin()?;
         transaction.resize(state.shape())?;
+        self.copy_pages(first, state, |number, page| transaction.put(number, page))?;
+        Ok(transaction.commit(state.position())?)
+    }
+
+    /// Passes each page of the `first` response and of all later ones to `put`.
+    fn copy_pages(
+        &mut self,
+        first: FetchResponse,
+        state: State,
+        mut put: impl FnMut(u32, &[u8]) -> crate::Result<()>,
+    ) -> Result<()> {
         let mut response = first;
         loop {
             let pages = response.pages.chunks(state.page_size as usize);
             for (number, page) in response.numbers.iter().zip(pages) {
-                transaction.put(*number, page)?;
+                put(*number, page)?;
             }
             let next_page = response.next_page;
             if next_page > state.page_count {
-                break;
+                return Ok(());
             }
             response = self.ask(response.snapshot, next_page.max(1))?;
             if response.next_page <= next_page {
                 return Err(Error::Malformed.into());
             }
         }
-        Ok(transaction.commit(state.position())?)
     }
 }
 
@@ -208,21 +212,4 @@ fn checksums_to_offer(writer: &mut Writer, is_damaged: bool) -> Result<Vec<u64>>
         }
     }
     Ok(checksums)
-}
-
-/// The database file in the only `response` to a request without checksums, which omits the pages
-/// of zeros.
-fn content_of(response: &FetchResponse, state: State) -> crate::Result<Vec<u8>> {
-    let shape = state.shape().check()?;
-    if shape.page_count as usize > PAGES_PER_REQUEST {
-        return Err(Error::Malformed);
-    }
-    let page_size = shape.page_size as usize;
-    let mut content = vec![0; shape.bytes() as usize];
-    for (number, page) in response.numbers.iter().zip(response.pages.chunks(page_size)) {
-        shape.check_page(*number, page)?;
-        let offset = (*number as usize - 1) * page_size;
-        content[offset..offset + page_size].copy_from_slice(page);
-    }
-    Ok(content)
 }

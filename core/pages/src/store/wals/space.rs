@@ -42,7 +42,7 @@ impl Wals {
     fn has_space(&self, name: &str, changes: &[(u64, &Change)]) -> bool {
         let database = self.catalog.database(name);
         let path = self.places.paths(name).database;
-        if frame_bytes(&database, changes, 0) <= free_bytes(&path) {
+        if frame_bytes(&database, changes, 0, false) <= free_bytes(&path) {
             return true;
         }
         let fits = || self.growth(&database, changes) <= free_bytes(&path);
@@ -57,10 +57,14 @@ impl Wals {
         if database.has_problem() || self.replicas.update(database, &mut file).is_err() {
             return 0;
         }
-        let Some(writer) = &file.writer else { return frame_bytes(database, changes, 0) };
+        let Some(writer) = &file.writer else {
+            let is_staged =
+                file.staged.is_some() && !self.places.paths(&database.name).database.exists();
+            return frame_bytes(database, changes, 0, is_staged);
+        };
         // After a restart, the file can be ahead of the applied log.
         let present = writer.position().map_or(0, |position| position.index);
-        frame_bytes(database, changes, present).saturating_sub(writer.spare_wal_bytes())
+        frame_bytes(database, changes, present, false).saturating_sub(writer.spare_wal_bytes())
     }
 }
 
@@ -74,9 +78,15 @@ fn free_bytes(path: &Path) -> u64 {
 }
 
 /// The size of the frames of those commits among `changes` that come after the log index `present`.
-fn frame_bytes(database: &Database, changes: &[(u64, &Change)], present: u64) -> u64 {
+/// If the earlier chunks are staged, they have their space already.
+fn frame_bytes(
+    database: &Database,
+    changes: &[(u64, &Change)],
+    present: u64,
+    is_staged: bool,
+) -> u64 {
     // The pages in the chunks of the current commit, and in those of all complete ones.
-    let mut uploaded = database.history.lock().uploaded_pages();
+    let mut uploaded = if is_staged { 0 } else { database.history.lock().uploaded_pages() };
     let mut chunked = 0;
     let mut pages = BTreeSet::new();
     let mut page_size = 0;
