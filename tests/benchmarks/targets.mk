@@ -89,6 +89,26 @@ python-bench-tools: python-release
 bench-python: python-bench-tools ## Measure single calls in Python
 	$(BIN)/python $(BENCHMARKS)/python_calls.py $(BENCH_FLAGS)
 
+# BASELINE names the Python of another build. The default is version 0.3.0, built from the Git history.
+BASELINE_COMMIT := 8bf69dc9
+DEFAULT_BASELINE := $(TARGET)/baseline-$(BASELINE_COMMIT)
+
+$(DEFAULT_BASELINE)/stamp:
+	rm -rf $(@D)
+	mkdir -p $(@D)/source
+	git archive $(BASELINE_COMMIT) | tar -x -C $(@D)/source
+	$(PYTHON) -m venv $(@D)
+	env -u PYO3_PYTHON -u CARGO_TARGET_DIR $(@D)/bin/pip install $(@D)/source/bindings-python
+	rm -rf $(@D)/source
+	touch $@
+
+bench-commits: python-release $(if $(BASELINE),,$(DEFAULT_BASELINE)/stamp) ## Compare commits with those of version 0.3.0
+	PYTHONPATH=tests/conformance:$(BENCHMARKS)/transactions $(BIN)/python $(BENCHMARKS)/commits \
+		$(or $(BASELINE),$(DEFAULT_BASELINE)/bin/python) --dir $(TARGET) $(BENCH_FLAGS)
+
+bench-large-file: python-release ## Measure how a file of 3 GB reaches three machines and a replacement
+	PYTHONPATH=tests/conformance $(BIN)/python $(BENCHMARKS)/large_file.py --dir $(TARGET) $(BENCH_FLAGS)
+
 bench-tenants: python-release ## Compare a read among 100 tenants with one among 30
 	$(BIN)/python $(BENCHMARKS)/tenants.py $(BENCH_FLAGS)
 
