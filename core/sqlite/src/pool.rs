@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use foldhash::fast::FixedState;
+use quorumlite_base::budget;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
@@ -305,7 +306,11 @@ impl Pool {
                     result => return result,
                 }
             };
+            let shortages = budget::shortages();
             let result = run();
+            if budget::shortages() != shortages {
+                pool.lacks_files.store(true, Relaxed);
+            }
             drop(permit);
             if pool.lacks_files.load(Relaxed) && pool.running() == 0 {
                 pool.lacks_files.store(false, Relaxed);

@@ -51,6 +51,8 @@ struct State {
     open: AtomicUsize,
     /// The descriptors of all [`Reservation`]s.
     reserved: AtomicUsize,
+    /// See [`shortages`].
+    shortages: AtomicUsize,
     /// The threads that wait for a reservation, in their order.
     waiters: Mutex<VecDeque<ThreadId>>,
     waiter_left: Condvar,
@@ -112,6 +114,7 @@ pub fn open<T>(open: impl Fn() -> io::Result<T>) -> io::Result<(T, Counted)> {
     // The application may have taken more than its half. Closing cannot help if the limit was
     // lowered below what is open, and what is closed could then not be opened again.
     if lacks_descriptors(&opened) && fork::open_descriptors() < limit() {
+        state.shortages.fetch_add(1, SeqCst);
         holders::close_until(|| {
             opened = open();
             !lacks_descriptors(&opened)
@@ -120,6 +123,11 @@ pub fn open<T>(open: impl Fn() -> io::Result<T>) -> io::Result<(T, Counted)> {
     let opened = opened?;
     state.open.fetch_add(1, SeqCst);
     Ok((opened, Counted(state)))
+}
+
+/// How often [`open`] has found no free descriptor in the process, even if it could then close one.
+pub fn shortages() -> usize {
+    STATE.get().shortages.load(SeqCst)
 }
 
 fn lacks_descriptors<T>(opened: &io::Result<T>) -> bool {
