@@ -8,8 +8,9 @@ use crate::support::Cluster;
 #[ignore = "timed: waits for real timeouts or measures time"]
 async fn an_idle_follower_applies_a_commit_within_50_ms() {
     let cluster = Cluster::start().await;
-    let leader = cluster.leader().await;
-    let (leader, follower) = (&cluster.nodes[leader], &cluster.nodes[(leader + 1) % 3]);
+    let position = cluster.leader().await;
+    let leader = &cluster.nodes[position];
+    let follower = &cluster.nodes[(position + 1) % 3];
     leader.execute("CREATE TABLE t(a)", ()).await.expect("a table");
     // By then, the follower no longer counts as waiting for its requests of the start.
     tokio::time::sleep(Duration::from_secs(1)).await;
