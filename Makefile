@@ -303,6 +303,9 @@ python-test-free-threaded: ## Test the Python package without a GIL (FREE_THREAD
 files-test: python-build ## Mix commits, file operations and faults under `run` (QUORUMLITE_FILE_STEPS=2000, QUORUMLITE_FILE_SEED=1)
 	export QUORUMLITE_FILE_STEPS=$(or $(QUORUMLITE_FILE_STEPS),2000); $(PYTEST) --capture=no tests/test_run_model.py
 
+folders-test: python-build ## Mix ordinary files, commits, kills and power cuts under `run --files` (QUORUMLITE_FOLDER_FAULTS=200, QUORUMLITE_FOLDER_SEED=1)
+	export QUORUMLITE_FOLDER_FAULTS=$(or $(QUORUMLITE_FOLDER_FAULTS),200); $(PYTEST) --capture=no tests/test_run_folders_model.py
+
 vfs-memory-test: python-build ## Run the differential test of the VFS under Valgrind (QUORUMLITE_DIFFERENTIAL_SEEDS=15)
 	export QUORUMLITE_VALGRIND=1; $(PYTEST) tests/test_pages_differential.py
 

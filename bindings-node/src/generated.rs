@@ -527,6 +527,7 @@ pub struct Status {
     pub unreplicated_files: Vec<String>,
     pub wal_bytes: f64,
     pub wal_warning: Option<String>,
+    pub files_warning: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -588,6 +589,7 @@ impl From<quorumlite::Status> for Status {
             unreplicated_files: from.unreplicated_files,
             wal_bytes: from.wal_bytes as f64,
             wal_warning: from.wal_warning,
+            files_warning: from.files_warning,
         }
     }
 }

@@ -399,6 +399,7 @@ pub(crate) struct Status {
     pub unreplicated_files: Vec<String>,
     pub wal_bytes: u64,
     pub wal_warning: Option<String>,
+    pub files_warning: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -460,6 +461,7 @@ impl From<quorumlite::Status> for Status {
             unreplicated_files: from.unreplicated_files,
             wal_bytes: from.wal_bytes,
             wal_warning: from.wal_warning,
+            files_warning: from.files_warning,
         }
     }
 }
@@ -803,6 +805,7 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("unreplicated_files", self.unreplicated_files)?;
         dict.set_item("wal_bytes", self.wal_bytes)?;
         dict.set_item("wal_warning", self.wal_warning)?;
+        dict.set_item("files_warning", self.files_warning)?;
         Ok(dict)
     }
 }

@@ -62,6 +62,7 @@ class Site:
         self.node = self.data / ".quorumlite"
         self.variables = {"XDG_CACHE_HOME": str(folder / "cache")}
         self.flags = ["--database", "data/"]
+        self.command = [sys.executable, "-c", AGENT]
         # A command that starts `run`, for example with other limits.
         self.launcher: list[str] = []
         self.process: subprocess.Popen[str] | None = None
@@ -70,7 +71,7 @@ class Site:
         """Start the application without waiting for it."""
         with open(self.folder / "errors", "a") as errors:
             self.process = subprocess.Popen(
-                [*self.launcher, *TOOL, "run", *self.flags, "--", sys.executable, "-c", AGENT],
+                [*self.launcher, *TOOL, "run", *self.flags, "--", *self.command],
                 cwd=self.folder,
                 env=os.environ | self.variables,
                 stdin=subprocess.PIPE,

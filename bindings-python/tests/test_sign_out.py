@@ -117,6 +117,18 @@ def test_another_name_is_refused_until_signing_out(fleet: Fleet, tokens: dict[st
     assert files_with("for ann", dir) == files_with("to ann", dir) == []
 
 
+def test_the_secret_does_not_take_over_the_writes_of_a_token(
+    fleet: Fleet, tokens: dict[str, str]
+) -> None:
+    with fleet.device(token=tokens["ann"], offline_writes=True) as device:
+        device.suspend()
+        device.execute(INSERT, ["pending for ann"])
+    fails_with("CONFIG_TOKEN_NAME", fleet.device)
+    with fleet.device(token=tokens["ann"]) as device:
+        device.outbox.flush()
+        assert not device.outbox.rejected()
+
+
 def test_opening_finishes_an_interrupted_sign_out(fleet: Fleet, tokens: dict[str, str]) -> None:
     fleet.device(token=tokens["ann"]).close()
     (fleet.dir / "device" / "quorumlite.signing-out").touch()

@@ -8,6 +8,7 @@ pub use quorumlite_base::{
     host::{
         absolute,
         durable::sync_data,
+        exposed,
         private::{Existing, create_file},
         system::{canonicalize, open_before_removal, sync_dir, try_lock, unlock},
     },

@@ -56,6 +56,8 @@
 mod api;
 mod backend;
 mod connection;
+#[doc(hidden)]
+pub mod folders;
 pub mod host;
 mod ipc;
 mod local;

@@ -109,6 +109,10 @@ bench-commits: python-release $(if $(BASELINE),,$(DEFAULT_BASELINE)/stamp) ## Co
 bench-offline-writes: python-release $(if $(BASELINE),,$(DEFAULT_BASELINE)/stamp) ## Measure a device with 1,000 pending writes
 	$(BIN)/python $(BENCHMARKS)/offline_writes.py $(or $(BASELINE),$(DEFAULT_BASELINE)/bin/python) --dir $(TARGET) $(BENCH_FLAGS)
 
+bench-folders: $(STAMPS)/venv ## Measure commits, uploads, takeovers and memory with `run --files`
+	cargo build $(CARGO_FLAGS) --release -p quorumlite-cli -p quorumlite-extension
+	$(BIN)/python $(BENCHMARKS)/folders.py $(TARGET)/release/quorumlite --dir $(TARGET) $(BENCH_FLAGS)
+
 bench-large-file: python-release ## Measure how a file of 3 GB reaches three machines and a replacement
 	PYTHONPATH=tests/conformance $(BIN)/python $(BENCHMARKS)/large_file.py --dir $(TARGET) $(BENCH_FLAGS)
 

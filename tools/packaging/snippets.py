@@ -34,6 +34,7 @@ from machine import kill
 from project import ROOT, PackagingError
 
 FENCE = re.compile(r"^( *)```(\S*) ?(.*)\n((?:.*\n)*?)\1```$", re.M)
+LINUX_ONLY = {"folders"}
 EXCLUDED = re.compile(
     r"getting-started-.*|kotlin|node|rust|swift"  # run in the tutorials' projects
     r"|extension"  # compiles a Go program, so `make docs-test-extension` runs it
@@ -209,6 +210,8 @@ def main():
         started = time.monotonic()
         try:
             count = len(list(steps(page)))
+            if page.stem in LINUX_ONLY and sys.platform != "linux":
+                continue
             if count and not (page.parent.name == "guides" and (args.quick or needs_release(page))):
                 run(page)
                 seconds = time.monotonic() - started

@@ -522,6 +522,11 @@ export interface Status {
   walBytes: number;
   /** A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process. */
   walWarning: string | null;
+  /**
+   * The problems of `quorumlite run --files` on this machine, one on each line: the files that
+   * are not replicated, that delay commits, or that were set aside.
+   */
+  filesWarning: string | null;
 }
 
 /** A member of the cluster. */

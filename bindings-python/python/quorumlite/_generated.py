@@ -890,6 +890,9 @@ class Status(Record, Ready):
     wal_warning: str | None
     """A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the
     process."""
+    files_warning: str | None
+    """The problems of ``quorumlite run --files`` on this machine, one on each line: the files
+    that are not replicated, that delay commits, or that were set aside."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -950,6 +953,7 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["unreplicated_files"],
         fields["wal_bytes"],
         fields["wal_warning"],
+        fields["files_warning"],
     )
 
 

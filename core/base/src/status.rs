@@ -150,6 +150,9 @@ pub struct Status {
     pub wal_bytes: u64,
     /// A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process.
     pub wal_warning: Option<String>,
+    /// The problems of `quorumlite run --files` on this machine, one on each line: the files that
+    /// are not replicated, that delay commits, or that were set aside.
+    pub files_warning: Option<String>,
 }
 
 /// The definition and progress of a change feed.

@@ -14,7 +14,14 @@ use crate::run::require_database;
 pub fn adopt(dir: &Path, json: bool) -> Result<(), Failure> {
     require_database(dir)?;
     let names = Mount::open(&resolve(dir))?.adopt_files()?;
-    let text = if names.is_empty() {
+    #[cfg(target_os = "linux")]
+    let has_folders = quorumlite_files::has_folders(dir);
+    #[cfg(not(target_os = "linux"))]
+    let has_folders = false;
+    let text = if has_folders {
+        let adopted = names.iter().map(|name| format!("adopted {name}\n")).collect::<String>();
+        format!("{adopted}the cluster gets the folders of --files that it lacks from this machine")
+    } else if names.is_empty() {
         "this machine has no file that the cluster lacks. The application no longer waits for the \
          files of machines that are down"
             .to_owned()

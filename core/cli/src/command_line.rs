@@ -74,6 +74,14 @@ Examples:
         /// The data directory of the running member that has the right files.
         dir: PathBuf,
     },
+    /// List the folders that `run --files` replicates, or bring their deleted files back.
+    ///
+    /// The cluster keeps a deleted file for an hour.
+    #[cfg(target_os = "linux")]
+    #[command(
+        after_help = "Examples:\n  quorumlite files data/.quorumlite deleted\n  quorumlite files data/.quorumlite undelete data/uploads"
+    )]
+    Files(crate::files::FilesArgs),
     /// Run a node without an application, until SIGINT or SIGTERM.
     ///
     /// The directory and every option of the node can also come from the environment: --http-users

@@ -41,10 +41,15 @@ pub fn health(dir: &Path, can_stop: bool, timeout: Duration, json: bool) -> Resu
     if let Some(failures) = failures_tolerated {
         writeln!(out, "failures tolerated: {failures}")?;
     }
-    for warning in
-        [failover_warning, &status.database_warning, &status.backup_error, &status.options_warning]
-            .into_iter()
-            .flatten()
+    for warning in [
+        failover_warning,
+        &status.database_warning,
+        &status.files_warning,
+        &status.backup_error,
+        &status.options_warning,
+    ]
+    .into_iter()
+    .flatten()
     {
         writeln!(out, "warning: {warning}")?;
     }

@@ -18,6 +18,8 @@ mod duration;
 mod environment;
 mod failure;
 mod feeds;
+#[cfg(target_os = "linux")]
+mod files;
 mod generated;
 mod health;
 mod hooks;
@@ -90,6 +92,8 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
             supervisor::move_command::move_application(&dir, member, json)
         }
         Command::Adopt { dir } => adopt::adopt(&dir, json),
+        #[cfg(target_os = "linux")]
+        Command::Files(args) => files::files(args, json),
         Command::Serve(serve) => serve::serve(serve, json),
         Command::Console { port, node } => console::console(node, port, json),
         #[cfg(feature = "http")]

@@ -96,6 +96,7 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     let warnings = [
         &status.not_serving,
         &status.database_warning,
+        &status.files_warning,
         &status.commit_error,
         &status.failover_warning,
         &status.clock_warning,

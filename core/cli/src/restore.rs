@@ -218,11 +218,11 @@ fn list(all: &[StoredBackup], json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-fn time(text: &str) -> Result<Timestamp, &'static str> {
+pub fn time(text: &str) -> Result<Timestamp, &'static str> {
     text.parse().map_err(|_| "give a date, a time and a UTC offset, such as 2027-03-01T12:00:00Z")
 }
 
 /// Formats a time as `--to-time` accepts it.
-fn shown(time: SystemTime) -> String {
+pub fn shown(time: SystemTime) -> String {
     format!("{:.6}", Timestamp::try_from(time).unwrap_or(Timestamp::MAX))
 }

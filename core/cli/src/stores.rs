@@ -18,7 +18,7 @@ const KEY: &str = "QUORUMLITE_BACKUP_KEY";
 pub struct StoreOptions {
     /// Back up to `s3://bucket/prefix`, `gs://…`, `az://…` or a folder, while this node leads.
     #[arg(long, value_name = "URL", hide_short_help = true)]
-    backups: Option<String>,
+    pub backups: Option<String>,
     /// The time between full backups [default: 3600].
     #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "backups", hide_short_help = true)]
     backup_interval: Option<Duration>,

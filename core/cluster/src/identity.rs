@@ -452,6 +452,13 @@ pub(crate) fn load_identity(
     if let Some(token) = token.as_ref().filter(|_| stored.cluster_id.is_some()) {
         check_token_name(directory, token)?;
     }
+    // The cluster would reject those writes, because only their token may send them.
+    let has_credentials = token.is_none() && !matches!(config.security()?, Security::Plain);
+    if has_credentials && OutboxFiles::of(directory.path()).has_writes_of_other(0)? {
+        let message = "the outbox of this device has writes of a token: open it with that token \
+                       until they are sent, or call sign_out";
+        return Err(Error::new(ErrorCode::ConfigTokenName, message));
+    }
     let identity =
         Identity::new(stored, Some(directory.clone()), config.feature_versions(), instance);
     *identity.token.write() = token.map(Arc::new);

@@ -52,6 +52,7 @@ pub use devices::Tokens;
 pub use directory::lock_file::LockFile;
 pub use directory::sign_out::{check_no_pending_writes, sign_out};
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
+pub use files::{Barrier, FolderReplicator, Folders, Machines};
 pub use identity::wrong_node_id;
 pub use import_file::has_accepted_import;
 pub use peers::supervisors::Activity;

@@ -120,8 +120,13 @@ fn commits_to_share(commits: Commits, device: u64) -> Result<Bytes> {
         acknowledgements: _,
         records: _,
     } = commits;
-    let Receipts { mut receipts, forgets_keys, skips_read_leases: _, drops_database: _ } =
-        codec::decode(receipts, "a commit")?;
+    let Receipts {
+        mut receipts,
+        forgets_keys,
+        skips_read_leases: _,
+        drops_database: _,
+        permissions: _,
+    } = codec::decode(receipts, "a commit")?;
     receipts.retain(|receipt| receipt.device.as_ref().is_some_and(|sender| sender.id == device));
     let receipts = codec::encode(&Receipts { receipts, forgets_keys, ..Receipts::default() });
     // The token may not cover the new name of a renamed database.

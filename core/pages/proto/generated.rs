@@ -62,6 +62,21 @@ pub struct Change {
     #[prost(bytes = "vec", tag = "12")]
     pub compressed_delta: ::prost::alloc::vec::Vec<u8>,
 }
+/// Who may use the file of a database, or a folder above it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Permission {
+    /// The name of the database, or the folder's path from the root with a slash at its end.
+    #[prost(string, tag = "1")]
+    pub entry: ::prost::alloc::string::String,
+    /// As for chmod.
+    #[prost(uint32, tag = "2")]
+    pub mode: u32,
+    /// The names of the accounts. They are empty unless a node that runs as root has read them.
+    #[prost(string, tag = "3")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub group: ::prost::alloc::string::String,
+}
 /// The body of a log entry: consecutive changes of one database.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Changes {
@@ -134,7 +149,7 @@ pub struct Request {
     pub timeout_ms: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "2, 3, 4, 5, 6, 7, 8, 16, 9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20, 21"
+        tags = "2, 3, 4, 5, 6, 7, 8, 16, 9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20, 21, 30, 31"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -198,6 +213,11 @@ pub mod request {
         /// Asks what the pending writes of the outbox change in this version of the database.
         #[prost(fixed64, tag = "21")]
         Overlay(u64),
+        /// From a guest: takes the database's `ExclusiveLock` for the connection, or releases it if it is false.
+        #[prost(bool, tag = "30")]
+        Exclude(bool),
+        #[prost(message, tag = "31")]
+        Locate(super::Locate),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -236,6 +256,15 @@ pub struct PlainFile {
     /// It writes to the file, as opposed to opening it.
     #[prost(bool, tag = "2")]
     pub is_written: bool,
+}
+/// From a guest, which cannot record links: asks for the name of a database that may be behind one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Locate {
+    /// The absolute path that the application opens, and the same without links.
+    #[prost(string, tag = "1")]
+    pub opened: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub real: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lock {
@@ -344,6 +373,12 @@ pub struct Reply {
     /// There is no answer for that version any more, because the database has a later one.
     #[prost(bool, tag = "11")]
     pub is_outdated: bool,
+    /// Another connection has the `ExclusiveLock`.
+    #[prost(bool, tag = "20")]
+    pub is_excluded: bool,
+    /// It is missing if the file is not replicated.
+    #[prost(string, optional, tag = "21")]
+    pub located: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Where the pages of an `Overlay` are.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

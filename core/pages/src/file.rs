@@ -11,10 +11,10 @@ use std::{fs, io};
 
 use memmap2::{MmapOptions, MmapRaw};
 use quorumlite_base::budget::{self, Counted};
-use quorumlite_base::host::durable;
 use quorumlite_base::host::folder::{FileId, replaced};
 use quorumlite_base::host::fork::{CloseOnFork, ForkGuard};
 use quorumlite_base::host::system::FileExt;
+use quorumlite_base::host::{durable, exposed};
 
 use crate::error::{Error, Result};
 
@@ -58,10 +58,19 @@ pub(crate) fn link_count(_: &fs::Metadata) -> u64 {
 
 impl File {
     pub(crate) fn open(path: &Path, options: &fs::OpenOptions) -> Result<File> {
+        File::open_with(path, || exposed::open(path, options))
+    }
+
+    /// The file at `path`, which the node has opened for this process.
+    pub(crate) fn lent(path: &Path, file: &fs::File) -> Result<File> {
+        File::open_with(path, || file.try_clone())
+    }
+
+    fn open_with(path: &Path, open: impl Fn() -> io::Result<fs::File>) -> Result<File> {
         let open = || {
             // A forked child that kept the descriptor would also keep its locks.
             let _no_fork = ForkGuard::new();
-            options.open(path).and_then(CloseOnFork::new)
+            open().and_then(CloseOnFork::new)
         };
         let (inner, _counted) = budget::open(open).map_err(at(path))?;
         Ok(File { opened: FileId::of(&inner).ok(), inner, path: path.to_owned(), _counted })
@@ -109,12 +118,36 @@ impl File {
         MmapOptions::new().len(bytes).map_raw(&*self.inner).map_err(at(&self.path))
     }
 
+    /// As [`File::map`]. A write to that memory would crash the process.
+    pub(crate) fn map_read_only(&self, bytes: usize) -> Result<MmapRaw> {
+        MmapOptions::new().len(bytes).map_raw_read_only(&*self.inner).map_err(at(&self.path))
+    }
+
+    #[cfg(unix)]
+    pub(crate) fn inner(&self) -> &fs::File {
+        &self.inner
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     pub(crate) fn metadata(&self) -> Result<fs::Metadata> {
         self.inner.metadata().map_err(at(&self.path))
+    }
+
+    /// Sets the mode, and before that the IDs that are given, even if those cannot be set.
+    #[cfg(unix)]
+    pub(crate) fn set_permissions(
+        &self,
+        owner: Option<u32>,
+        group: Option<u32>,
+        mode: u32,
+    ) -> Result<()> {
+        use std::os::unix::fs::{PermissionsExt, fchown};
+        let given = fchown(&*self.inner, owner, group);
+        let set = self.inner.set_permissions(fs::Permissions::from_mode(mode));
+        given.and(set).map_err(at(&self.path))
     }
 
     /// Makes the modification time earlier, if this user owns the file.

@@ -55,6 +55,27 @@ impl Paths {
         self.database.with_file_name(format!("{hash:016x}.quorumlite"))
     }
 
+    /// Gives the WAL and its index the owner and the mode that the database file has now. SQLite does
+    /// so whenever it creates them, but ours stay for as long as the node runs. A connection reports
+    /// the file that it cannot open.
+    #[cfg(unix)]
+    pub fn share_wal(&self) {
+        use std::os::unix::fs::MetadataExt;
+        let rights = |found: fs::Metadata| (found.uid(), found.gid(), found.mode() & 0o777);
+        let rights_at = |path: &Path| path.symlink_metadata().ok().map(rights);
+        for path in ["-wal", "-shm"].map(|suffix| self.beside(suffix)) {
+            if rights_at(&path).is_some_and(|own| Some(own) != rights_at(&self.database))
+                && let Ok(database) = LockFile::read_only(&self.database, None).map(Arc::new)
+                && let Ok((owner, group, mode)) = database.metadata().map(rights)
+                && let Ok(file) = LockFile::read_only(&path, Some(&database))
+                && file.is_in_place()
+                && file.metadata().is_ok_and(|found| found.is_file() && found.nlink() == 1)
+            {
+                _ = file.set_permissions(Some(owner), Some(group), mode);
+            }
+        }
+    }
+
     /// Makes the names of all files durable.
     pub(crate) fn sync_folders(&self) -> Result<()> {
         let mut folders = vec![self.database.parent(), self.checksums.parent()];
@@ -110,7 +131,7 @@ impl Files {
         })
     }
 
-    pub(crate) fn open_for_reader(paths: &Paths) -> Result<Files> {
+    pub(crate) fn open_for_reader(paths: &Paths, checksums: Option<&fs::File>) -> Result<Files> {
         let database = Files::open_database(paths, false)?;
         let index = paths.beside("-shm");
         let open = |path: &Path, is_writable| match File::open_existing(path, is_writable) {
@@ -118,10 +139,14 @@ impl Files {
             opened => opened,
         };
         let index = LockFile::open(&index, true, Some(&database), || open(&index, true))?;
+        let open_checksums = || match checksums {
+            Some(lent) => File::lent(&paths.checksums, lent),
+            None => open(&paths.checksums, false),
+        };
         Ok(Files {
             index: WalIndex::for_reader(index)?,
             wal: open(&paths.beside("-wal"), false)?.into(),
-            checksums: ChecksumFile(open(&paths.checksums, false)?.into()),
+            checksums: ChecksumFile(open_checksums()?.into()),
             database,
         })
     }
@@ -224,7 +249,7 @@ pub(crate) fn wal_covers_foreign_file(paths: &Paths) -> Result<bool> {
 }
 
 pub(crate) fn is_sqlite_file(path: &Path) -> bool {
-    let file = LockFile::open(path, false, None, || File::open_existing(path, false));
+    let file = LockFile::read_only(path, None);
     file.and_then(|file| file.read_array(0)).is_ok_and(|magic| magic == *MAGIC)
 }
 

@@ -48,6 +48,8 @@ mod error;
 mod exclusive_lock;
 mod file;
 mod files;
+#[cfg(target_os = "linux")]
+pub mod guest;
 mod journal_mode;
 mod lock_file;
 pub mod markers;
@@ -78,8 +80,11 @@ pub use overlay::{Overlay, SharedOverlay};
 pub use page::{
     EmptyDatabase, MAGIC, Pages, Position, Shape, page_checksum, set_shows_wal, shows_wal,
 };
-pub use places::{FOLDER, MAIN, Places, check_name, resolve};
+pub use places::{
+    FILES_DATABASE, FOLDER, MAIN, Places, RESERVED_SUFFIX, check_name, is_guest, resolve,
+};
 pub use progress::{PROGRESS_TARGET, Progress};
+pub use proto::Permissions;
 pub use reader::{Reader, SuspendedReader};
 pub use recent_commits::RecentCommits;
 pub use shared_memory::{ClosableMemory, MemoryGuard, Shared, SharedMemory};

@@ -67,6 +67,11 @@ impl LockFile {
         Ok(LockFile { descriptor, database: database.cloned() })
     }
 
+    /// As [`LockFile::open`], to read an existing file.
+    pub(crate) fn read_only(path: &Path, database: Option<&Arc<LockFile>>) -> Result<LockFile> {
+        LockFile::open(path, false, database, || File::open_existing(path, false))
+    }
+
     /// Opens the same index again, with locks of its own.
     pub(crate) fn reopen(&self) -> Result<LockFile> {
         let path = self.path();

@@ -5,13 +5,16 @@ use std::ops::Bound;
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 
-use crate::places::{MAIN, is_valid_name};
+use crate::places::{FILES_DATABASE, MAIN, is_valid_name};
 
 const MAX_NEW_NAME_BYTES: usize = 200;
 
 /// Whether `pattern` selects the database `name`. A `*` stands for any text, including slashes. A
 /// pattern that has one never selects [`MAIN`], which usually holds the accounts of all tenants.
 pub fn matches(pattern: &str, name: &str) -> bool {
+    if name == FILES_DATABASE {
+        return false;
+    }
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
     let between = name.strip_prefix(first).and_then(|name| name.strip_suffix(last));
@@ -79,11 +82,12 @@ mod tests {
 
     #[test]
     fn patterns_select_names() {
-        let all = ["main", "user", "user-1", "user-1/mail", "user-10", "users"];
+        let all = [FILES_DATABASE, "main", "user", "user-1", "user-1/mail", "user-10", "users"];
         let all = BTreeMap::from(all.map(|name| (name.to_owned(), ())));
         for (pattern, expected) in [
             ("main", "main"),
             ("m*", ""),
+            (FILES_DATABASE, ""),
             ("*", "user user-1 user-1/mail user-10 users"),
             ("user-1", "user-1"),
             ("user-*", "user-1 user-1/mail user-10"),

@@ -23,7 +23,7 @@ use quorumlite_base::host::disk::Space;
 use quorumlite_base::host::durable;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::private::{self, Existing};
-use quorumlite_base::host::{absolute, system};
+use quorumlite_base::host::{absolute, exposed, system};
 use sha2::{Digest, Sha256};
 
 use crate::file::at;
@@ -31,6 +31,9 @@ use crate::files::{Paths, with_suffix};
 
 /// The name of the node's own database.
 pub const MAIN: &str = "main";
+/// The name of the database in which `run --files` keeps ordinary files. It has the application's
+/// secrets, so it belongs to no place, no pattern selects it, and [`check_name`] refuses it.
+pub const FILES_DATABASE: &str = "<files>";
 /// The name of a file that is called like [`MAIN`] in the root, but is another database.
 const NOT_MAIN: &str = "./main";
 /// The [key](Places::keys) of the file of [`MAIN`]. No pattern begins with a slash.
@@ -44,7 +47,7 @@ pub const FOLDER: &str = "databases";
 /// A folder of the data directory that never exists. See [`Paths::obstacle`].
 const UNREACHABLE: &str = "unreachable";
 /// No database has a file or folder with this ending in its name.
-pub(crate) const RESERVED_SUFFIX: &str = ".quorumlite";
+pub const RESERVED_SUFFIX: &str = ".quorumlite";
 const MAX_NAME_BYTES: usize = 1024;
 /// Ends a cycle of symbolic links.
 const MAX_LINKS: u32 = 40;
@@ -90,15 +93,13 @@ impl Places {
                 }
                 None => (text, ""),
             };
-            let fixed = resolve_place(&Path::new(".").join(fixed));
-            let Places { root, patterns, .. } = places.get_or_insert_with(|| {
-                let (root, dir) = match fixed.parent().filter(|_| rest.is_empty()) {
-                    Some(folder) => (folder.to_owned(), with_suffix(&fixed, RESERVED_SUFFIX)),
-                    None => (fixed.clone(), fixed.join(RESERVED_SUFFIX)),
-                };
-                let main = relative(&root, &fixed).filter(|file| !file.is_empty());
-                Places { dir: resolve(&dir), root, main, patterns: Vec::new() }
-            });
+            let named = Path::new(".").join(fixed);
+            let fixed = resolve_place(&named);
+            links::check_named(&named, &fixed)?;
+            let Places { root, patterns, .. } = match &mut places {
+                Some(places) => places,
+                none => none.insert(Places::around(&fixed, rest.is_empty())?),
+            };
             let fixed = relative(root, &fixed);
             let fixed =
                 fixed.ok_or_else(|| invalid(&"it must be on the drive of the first database"))?;
@@ -111,16 +112,38 @@ impl Places {
         places.ok_or_else(|| Error::new(ErrorCode::ConfigDatabases, "no database was specified"))
     }
 
+    /// The root and the data directory for the first place, which is the folder or file `fixed`.
+    fn around(fixed: &Path, is_file: bool) -> Result<Places> {
+        let (root, named_dir) = match fixed.parent().filter(|_| is_file) {
+            Some(folder) => (folder.to_owned(), with_suffix(fixed, RESERVED_SUFFIX)),
+            None => (fixed.to_owned(), fixed.join(RESERVED_SUFFIX)),
+        };
+        let dir = resolve(&named_dir);
+        links::check_named(&named_dir, &dir)?;
+        let main = relative(&root, fixed).filter(|file| !file.is_empty());
+        Ok(Places { dir, root, main, patterns: Vec::new() })
+    }
+
     /// The places that were saved in the data directory `dir`. There are none if nobody did.
     ///
     /// # Errors
     /// `Config` (`CONFIG_DATABASES`) if the file is damaged; disk errors.
     pub fn load(dir: &Path) -> Result<Places> {
         let path = dir.join(FILE);
-        let text = match fs::read_to_string(&path) {
+        let file = exposed::open(&path, fs::File::options().read(true));
+        let text = match file.and_then(io::read_to_string) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             read => read.map_err(at(&path))?,
         };
+        Places::from_text(dir, &text)
+    }
+
+    /// The places of the data directory `dir` that [`Places::to_text`] has described.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_DATABASES`) if the text is damaged.
+    pub fn from_text(dir: &Path, text: &str) -> Result<Places> {
+        let path = dir.join(FILE);
         let mut lines = text.lines();
         let root = lines.next().map_or_else(|| dir.to_owned(), |root| resolve(&dir.join(root)));
         let main = lines.next().filter(|file| !file.is_empty()).map(str::to_owned);
@@ -134,17 +157,32 @@ impl Places {
     /// Stores the places in the data directory, which must exist. They apply from the node's next
     /// start.
     pub fn save(&self) -> Result<()> {
+        replace_file(&self.dir.join(FILE), &self.to_text())
+    }
+
+    /// What [`Places::save`] stores.
+    pub fn to_text(&self) -> String {
         let root = relative(&self.dir, &self.root).unwrap_or(self.root.display().to_string());
         let lines = [&root, self.main.as_deref().unwrap_or_default()]
             .into_iter()
             .chain(self.patterns.iter().map(Pattern::as_str));
-        let text: String = lines.flat_map(|line| [line, "\n"]).collect();
-        replace_file(&self.dir.join(FILE), &text)
+        lines.flat_map(|line| [line, "\n"]).collect()
     }
 
     /// The node's data directory.
     pub fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    /// Identifies `path`, which must be [resolved](resolve), in the same way on all machines. The
+    /// root itself is `.`. Returns `None` unless that way is UTF-8.
+    pub fn path_from_root(&self, path: &Path) -> Option<String> {
+        relative(&self.root, path).map(|way| if way.is_empty() { ".".to_owned() } else { way })
+    }
+
+    /// Undoes [`Places::path_from_root`].
+    pub fn path_of(&self, way: &str) -> PathBuf {
+        self.join(way).components().collect()
     }
 
     /// Whether this machine keeps all databases in its data directory.
@@ -250,6 +288,7 @@ impl Places {
     fn file_of<'a>(&'a self, name: &'a str) -> Option<&'a str> {
         let file = match name {
             MAIN => return self.main.as_deref(),
+            FILES_DATABASE => return None,
             NOT_MAIN => MAIN,
             name => name,
         };
@@ -320,6 +359,29 @@ impl Places {
         Some((place, nearest.numbers().0))
     }
 
+    /// The folders above `file` up to that of its place, innermost first. Each comes with its path
+    /// from the root, which ends with a slash. There are none behind a link.
+    #[cfg(unix)]
+    pub(crate) fn folders_above(&self, file: &Path) -> Vec<(String, PathBuf)> {
+        let places = self.folders().map(|(folder, _)| folder);
+        let Some(place) = places.filter(|folder| file.starts_with(folder)).max() else {
+            return Vec::new();
+        };
+        let folders = file.ancestors().skip(1).take_while(|folder| folder.starts_with(&place));
+        let entry = |folder: &Path| Some((relative(&self.root, folder)? + "/", folder.to_owned()));
+        folders.filter_map(entry).collect()
+    }
+
+    /// Whether `path` is a database in use or belongs to one, is the node's, or is a folder for more.
+    #[cfg(unix)]
+    pub(crate) fn is_only_for_databases(&self, path: &Path) -> bool {
+        let text = path.to_string_lossy();
+        let database = text.trim_end_matches("-wal").trim_end_matches("-shm");
+        is_reserved(path)
+            || self.name_of(database.as_ref()).is_some_and(|name| self.is_in_use(&name))
+            || path.is_dir() && self.may_contain(path)
+    }
+
     /// Whether a database in a place can be directly in `folder`, or below it.
     pub fn may_contain(&self, folder: &Path) -> bool {
         matches!(self.placed_path(folder, true), Ok(Some(_)))
@@ -362,10 +424,17 @@ impl Places {
     }
 }
 
+/// Whether this process is a **guest** of the node in `dir`: it may not enter that directory. That
+/// can change at any time, as when a server drops its privileges.
+pub fn is_guest(dir: &Path) -> bool {
+    let is_denied = |error: io::Error| error.kind() == io::ErrorKind::PermissionDenied;
+    cfg!(target_os = "linux") && fs::metadata(dir.join(".")).is_err_and(is_denied)
+}
+
 /// # Errors
 /// `Config` (`CONFIG_DATABASES`) unless a database can be called `name`.
 pub fn check_name(name: &str) -> Result<()> {
-    is_valid_name(name).then_some(()).ok_or_else(|| {
+    (is_valid_name(name) && name != FILES_DATABASE).then_some(()).ok_or_else(|| {
         let name: String = name.chars().take(100).collect();
         let message = format!(
             "{name:?} is not the name of a database: use {MAIN:?}, or a path relative to the \

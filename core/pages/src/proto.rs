@@ -25,6 +25,9 @@ pub const MAX_FRAME_BYTES: usize = 4 * CHUNK_BYTES;
 /// version of SQLite (<https://www.sqlite.org/fileformat2.html#the_database_header>).
 const BOOKKEEPING: [Range<usize>; 2] = [28..40, 96..100];
 
+/// By their [entries](Permission::entry).
+pub type Permissions = std::collections::BTreeMap<String, Permission>;
+
 impl State {
     pub fn exists(&self) -> bool {
         self.page_count > 0
@@ -132,6 +135,19 @@ impl Change {
             && state.version != 0
             && self.base_checksum == base.checksum
             && (state.is_independent() || (state.id, state.page_size) == (base.id, base.page_size))
+    }
+}
+
+impl Request {
+    /// The database that this makes the one of its session, if it does.
+    pub fn chosen_database(&self) -> Option<&str> {
+        match self.call.as_ref()? {
+            request::Call::Open(open) => Some(&open.database),
+            request::Call::Resume(resume) => {
+                Some(&resume.commit.as_ref()?.change.as_ref()?.database)
+            }
+            _ => None,
+        }
     }
 }
 

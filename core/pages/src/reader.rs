@@ -48,8 +48,13 @@ impl Reader {
     /// # Errors
     /// `NotOpen` if nobody has it open; `Locked`; `Io`.
     pub fn open(paths: &Paths) -> Result<Reader> {
+        Reader::open_with(paths, None)
+    }
+
+    /// As [`Reader::open`], with the `checksums` that the node has lent if this process is a guest.
+    pub fn open_with(paths: &Paths, checksums: Option<&std::fs::File>) -> Result<Reader> {
         Ok(Reader {
-            files: Files::open_for_reader(paths)?,
+            files: Files::open_for_reader(paths, checksums)?,
             last: None,
             pin: None,
             buffer: Vec::new(),

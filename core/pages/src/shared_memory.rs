@@ -3,8 +3,8 @@
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 
 use arc_swap::ArcSwap;
 use memmap2::{MmapMut, MmapRaw};
@@ -48,10 +48,16 @@ pub struct Shared {
     is_dial_out: AtomicU64,
     /// Twice the [`Shared::outbox_version`], plus one while there are pending writes to show.
     outbox: AtomicU64,
+    /// The fence of the last instance whose commits had to wait for its files (`run --files`), also
+    /// under an earlier owner.
+    pub fence_with_files: AtomicI64,
 }
 
 /// A [`Shared`] in a file of the data directory.
-pub struct SharedMemory(MmapRaw);
+pub struct SharedMemory {
+    map: MmapRaw,
+    is_writable: bool,
+}
 
 /// A [`SharedMemory`] that can be unmapped while its holder lives on. Windows cannot delete a
 /// mapped file, and a closed node may stay in memory until a garbage collector frees it.
@@ -72,7 +78,7 @@ impl SharedMemory {
         file.write(length, &vec![0; size_of::<Shared>().saturating_sub(length as usize)])?;
         // Every node opens this file, and should fail before it needs a lock for a database.
         file.check_locks()?;
-        let memory = SharedMemory(file.map(size_of::<Shared>())?);
+        let memory = SharedMemory::writable(file.map(size_of::<Shared>())?);
         let owner = env::random::u64().map_err(std::io::Error::other).map_err(at(&path))?;
         memory.read_lease.reset();
         memory.applied.store(0, SeqCst);
@@ -93,10 +99,32 @@ impl SharedMemory {
     pub fn open(dir: &Path) -> Result<SharedMemory> {
         let file = File::open_existing(&dir.join(FILE), true)?;
         if file.len()? >= size_of::<Shared>() as u64 {
-            Ok(SharedMemory(file.map(size_of::<Shared>())?))
+            Ok(SharedMemory::writable(file.map(size_of::<Shared>())?))
         } else {
             Err(Error::NotOpen)
         }
+    }
+
+    /// Maps the `file` that the node in `dir` has lent to a guest, which may only read it.
+    ///
+    /// # Errors
+    /// As [`SharedMemory::open`].
+    pub fn lent(dir: &Path, file: &std::fs::File) -> Result<SharedMemory> {
+        let file = File::lent(&dir.join(FILE), file)?;
+        if file.len()? < size_of::<Shared>() as u64 {
+            return Err(Error::NotOpen);
+        }
+        Ok(SharedMemory { map: file.map_read_only(size_of::<Shared>())?, is_writable: false })
+    }
+
+    /// Whether this process may change it. Otherwise any attempt crashes the process.
+    #[inline]
+    pub fn is_writable(&self) -> bool {
+        self.is_writable
+    }
+
+    fn writable(map: MmapRaw) -> SharedMemory {
+        SharedMemory { map, is_writable: true }
     }
 }
 
@@ -116,7 +144,7 @@ impl ClosableMemory {
     pub fn close(&self) {
         let Ok(private) = MmapMut::map_anon(size_of::<Shared>()) else { return };
         let old = self.get();
-        let new = SharedMemory(private.into());
+        let new = SharedMemory::writable(private.into());
         new.session_index.store(old.session_index.load(SeqCst), SeqCst);
         new.visible_index.store(old.visible_index.load(SeqCst), SeqCst);
         self.0.store(new.into());
@@ -129,7 +157,7 @@ impl Deref for SharedMemory {
     fn deref(&self) -> &Shared {
         // SAFETY: the mapping is aligned, large enough and lives as long as `self`. `Shared`
         // consists of atomic integers, so any content is valid and others may change it.
-        unsafe { &*self.0.as_ptr().cast() }
+        unsafe { &*self.map.as_ptr().cast() }
     }
 }
 

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
-use quorumlite_pages::switch_to_wal;
+use quorumlite_base::host::exposed;
+use quorumlite_pages::{may_have_hot_journal, switch_to_wal};
 use rusqlite::{Connection, OpenFlags};
 
 /// How long to wait for another program that has locked the file.
@@ -30,7 +31,20 @@ pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
         _ => failed(ErrorKind::Unavailable, ErrorCode::DatabaseUnavailable, &error),
     };
     crate::connection::initialize()?;
-    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    // SQLite opens the file and its journal by their paths. By changing those in between, another
+    // user could have root roll any journal back into any file.
+    let is_exposed = exposed::is_exposed(path);
+    if is_exposed && may_have_hot_journal(path) {
+        let reason = "it has an unfinished transaction, which root does not roll back in another \
+                      user's folder: read the file once as that user, without Quorumlite";
+        return Err(failed(ErrorKind::Unavailable, ErrorCode::DatabaseUnavailable, &reason));
+    }
+    let access = if is_exposed {
+        OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NOFOLLOW
+    } else {
+        OpenFlags::SQLITE_OPEN_READ_WRITE
+    };
+    let flags = access | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let conn = Connection::open_with_flags_and_vfs(path, flags, crate::connection::SYSTEM_VFS)
         .map_err(convert)?;
     conn.busy_timeout(BUSY_TIMEOUT).map_err(convert)?;

@@ -13,8 +13,8 @@ pub use quorumlite_pages::proto::{Runner, Supervise};
 pub use quorumlite_pages::store::{FILES_TARGET, copies_folder, original_path};
 pub use quorumlite_pages::{FOLDER, MAIN, Places, markers, names, resolve};
 pub use quorumlite_vfs::{
-    Mount, NAME as VFS_NAME, Options, SQLITE_IOERR_COMMIT_UNKNOWN, Supervision, register_bundled,
-    register_in,
+    DENIALS_VARIABLE, Mount, NAME as VFS_NAME, Options, SQLITE_IOERR_COMMIT_UNKNOWN, Supervision,
+    register_bundled, register_in,
 };
 
 /// How long another process may take to save its places.

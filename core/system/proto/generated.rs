@@ -85,6 +85,9 @@ pub struct Receipts {
     /// The application drops the database, so its feeds go too, and tokens lose its name.
     #[prost(bool, tag = "4")]
     pub drops_database: bool,
+    /// What replicas give their files and folders from now on. Needs feature version 2.
+    #[prost(message, repeated, tag = "5")]
+    pub permissions: ::prost::alloc::vec::Vec<::quorumlite_pages::proto::Permission>,
 }
 /// Who has made a request, and what the log must remember about it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

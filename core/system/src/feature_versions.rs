@@ -16,10 +16,14 @@ const OLDEST_FEATURE_VERSION: u32 = 1;
 pub const FIRST_FEATURE_VERSION: u32 = 1;
 /// From this feature version on, the entry that creates a database can also drop its old name.
 pub const RENAMES_FEATURE_VERSION: u32 = 2;
+/// From this feature version on, a commit can carry the modes and owners of files.
+pub const PERMISSIONS_FEATURE_VERSION: u32 = 2;
 /// From this feature version on, a feed can follow several databases.
 pub const SHARED_FEEDS_FEATURE_VERSION: u32 = 2;
 /// From this feature version on, the log can have compressed chunks.
 pub const COMPRESSION_FEATURE_VERSION: u32 = 2;
+/// From this feature version on, every member hides the database of `run --files`.
+pub const FILES_FEATURE_VERSION: u32 = 2;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! [`Client`]: makes the requests of one connection, and outlives the node's process.
 
 use std::cell::Cell;
+use std::fs::File;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -33,6 +34,15 @@ impl Client {
         self.link.as_ref().is_some_and(|link| link.is_in_process())
     }
 
+    pub(crate) fn is_guest(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.is_guest())
+    }
+
+    /// The files that the node has lent to a guest with its last reply.
+    pub(crate) fn take_lent(&mut self) -> Vec<File> {
+        self.link.as_mut().map(|link| link.take_lent()).unwrap_or_default()
+    }
+
     /// Opens a link unless there is one.
     pub(crate) fn connect(
         &mut self,
@@ -41,9 +51,9 @@ impl Client {
         if self.link.is_none() {
             self.link = Some(connect().map_err(|cause| match cause.kind() {
                 io::ErrorKind::PermissionDenied => Error::new(
-                    ErrorCode::ConfigDatabases,
-                    "this user may not use the node's data directory: start `quorumlite run` as \
-                     the user of the application, and do not let the application change its user",
+                    ErrorCode::ConfigPermission,
+                    "this user may not use the node: start `quorumlite run` as the user of the \
+                     application, or on Linux as root in a folder that this user can enter",
                 ),
                 _ => node_gone(cause, Effect::None),
             })?);
@@ -83,7 +93,12 @@ impl Client {
             self.link = None;
             if has_stopped.get() { interrupted(effect) } else { node_gone(cause, effect) }
         })?;
-        reply.failure.clone().map_or(Ok(reply), |failure| Err(failure.into()))
+        let Some(failure) = reply.failure.clone().map(Error::from) else { return Ok(reply) };
+        // The node ends a session after it has denied a request.
+        if failure.code() == ErrorCode::ConfigPermission {
+            self.link = None;
+        }
+        Err(failure)
     }
 
     pub(crate) fn check_may_block(&self) -> Result<()> {

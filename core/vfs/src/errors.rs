@@ -56,7 +56,9 @@ pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
     let path = path.display().to_string();
     let message = error.message();
     let subject = if message.contains(&path) { String::new() } else { format!("{path}: ") };
-    print(format!("quorumlite: error: {subject}{message} ({})\n", error.code()));
+    let line = format!("{subject}{message} ({})", error.code());
+    crate::denials::report(error, &line);
+    print(format!("quorumlite: error: {line}\n"));
     code
 }
 
@@ -66,6 +68,15 @@ pub(crate) fn exclusive_mode() -> Error {
     let message = "SQLite has stopped asking for locks: do not use PRAGMA locking_mode=EXCLUSIVE \
                    on a connection that attaches a replicated database";
     Error::new(ErrorCode::ConfigDatabases, message)
+}
+
+/// A guest may not open or create a database file.
+pub(crate) fn denied(cause: std::io::Error) -> Error {
+    let message = format!(
+        "this user may not use the file ({cause}): give it and its folder to the application's \
+         user, who must exist on every machine"
+    );
+    Error::new(ErrorCode::ConfigPermission, message)
 }
 
 /// The node must be able to read the header, to keep the file in WAL mode.

@@ -23,10 +23,13 @@ mod client;
 mod conditions;
 mod connection;
 mod database_file;
+mod denials;
 mod dirty_pages;
 mod errors;
 mod extension;
 mod functions;
+#[cfg_attr(not(target_os = "linux"), path = "no_guest.rs")]
+mod guest;
 mod header;
 mod interrupt;
 mod link;
@@ -51,6 +54,7 @@ mod vfs;
 mod tests;
 
 pub use conditions::{CONDITIONS_TABLE, condition_statement};
+pub use denials::DENIALS_VARIABLE;
 pub use errors::{SQLITE_IOERR_COMMIT_UNKNOWN, capture_error};
 pub use extension::{register_at_start, register_bundled, register_in};
 pub use interrupt::Interruption;

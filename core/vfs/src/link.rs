@@ -1,5 +1,6 @@
 //! [`Link`]: the channel between one connection and the node.
 
+use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicUsize;
@@ -12,6 +13,9 @@ use quorumlite_base::frames::{FrameReader, frame};
 use quorumlite_base::{budget, env};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Empty, MAX_FRAME_BYTES, Reply, Request, SOCKET};
+use quorumlite_pages::{Places, is_guest};
+
+use crate::guest::Guest;
 
 /// Carries requests to the node, and its replies back. When it is dropped, the node releases all
 /// that the connection held.
@@ -32,6 +36,16 @@ pub trait Link: Send {
     /// Whether the node runs in the process of the connection.
     fn is_in_process(&self) -> bool {
         false
+    }
+
+    /// Whether it was opened by a process that may not enter the data directory.
+    fn is_guest(&self) -> bool {
+        false
+    }
+
+    /// The files that the node has lent to a guest with its last reply.
+    fn take_lent(&mut self) -> Vec<File> {
+        Vec::new()
     }
 
     /// Whether another connection may take it over, and the application has not closed its
@@ -59,13 +73,14 @@ pub(crate) fn has_many_sockets() -> bool {
     sockets > ALWAYS_FEW && sockets > budget::limit() / 64
 }
 
-/// Connects to the process that owns the data directory `dir`.
-pub(crate) fn connect_socket(dir: &Path) -> io::Result<Box<dyn Link>> {
-    let stream = connect(dir)?;
-    let dir = dir.to_owned();
+/// Connects to the process that owns the data directory of `places`.
+pub(crate) fn connect_socket(places: &Places) -> io::Result<Box<dyn Link>> {
+    let dir = places.dir().to_owned();
+    let guest = is_guest(&dir).then(|| Guest::new(places));
+    let stream = if guest.is_some() { Guest::connect(&dir) } else { connect(&dir) }?;
     let reader = FrameReader::new(MAX_FRAME_BYTES);
     SOCKETS.fetch_add(1, Relaxed);
-    Ok(Box::new(Socket { stream, dir, reader, timeout: Duration::ZERO }))
+    Ok(Box::new(Socket { stream, guest, dir, reader, timeout: Duration::ZERO }))
 }
 
 fn connect(dir: &Path) -> io::Result<SyncStream> {
@@ -82,13 +97,14 @@ fn connect(dir: &Path) -> io::Result<SyncStream> {
 
 /// Fails unless the node answers on a new connection.
 fn probe(dir: &Path) -> io::Result<()> {
-    let mut stream = connect(dir)?;
+    let mut stream = if is_guest(dir) { Guest::connect(dir) } else { connect(dir) }?;
     let request = Request { timeout_ms: 0, call: Some(Call::IsLockWanted(Empty {})) };
     stream.write_all(&frame(&request)).and_then(|()| stream.read(&mut [0])).map(drop)
 }
 
 struct Socket {
     stream: SyncStream,
+    guest: Option<Guest>,
     dir: PathBuf,
     reader: FrameReader,
     /// The timeout of the last request that had one.
@@ -137,14 +153,28 @@ impl Link for Socket {
         self.stream.is_still_open()
     }
 
+    fn is_guest(&self) -> bool {
+        self.guest.is_some()
+    }
+
+    fn take_lent(&mut self) -> Vec<File> {
+        self.guest.as_mut().map(|guest| std::mem::take(&mut guest.lent)).unwrap_or_default()
+    }
+
     fn send(&mut self, request: Request, _: &dyn Fn() -> bool) -> io::Result<()> {
+        if let Some(guest) = &mut self.guest {
+            guest.prepare(&request);
+        }
         if request.timeout_ms > 0 {
             self.timeout = Duration::from_millis(request.timeout_ms);
         }
         let frame = frame(&request);
         let mut sent = 0;
         while sent < frame.len() {
-            sent += self.wait_for(&|| false, |socket| socket.stream.write(&frame[sent..]))?;
+            sent += self.wait_for(&|| false, |socket| match &mut socket.guest {
+                Some(guest) => guest.write(&mut socket.stream, &frame[sent..]),
+                None => socket.stream.write(&frame[sent..]),
+            })?;
         }
         Ok(())
     }
@@ -155,7 +185,10 @@ impl Link for Socket {
                 return Ok(reply);
             }
             self.wait_for(should_stop, |socket| {
-                socket.reader.fill(|buffer| socket.stream.read(buffer))
+                socket.reader.fill(|buffer| match &mut socket.guest {
+                    Some(guest) => guest.read(&mut socket.stream, buffer),
+                    None => socket.stream.read(buffer),
+                })
             })?;
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
@@ -15,7 +16,7 @@ use quorumlite_base::host::fork::{self, ForkGuard};
 use quorumlite_base::host::per_process::PerProcess;
 use quorumlite_base::sync::{Mutex, RwLock};
 use quorumlite_pages::proto::Opened;
-use quorumlite_pages::{Paths, Places, Reader, SharedMemory, resolve};
+use quorumlite_pages::{Paths, Places, Reader, SharedMemory, is_guest, resolve};
 
 use crate::link::{Connector, Link, connect_socket};
 use crate::spares::{Spare, Spares};
@@ -25,6 +26,8 @@ use crate::variables::Variables;
 pub const DIRECTORY_VARIABLE: &str = "QUORUMLITE_VFS";
 /// Has the [`Options`], separated by spaces.
 const OPTIONS_VARIABLE: &str = "QUORUMLITE_VFS_OPTIONS";
+/// Has the [text](Places::to_text) of the places, for a guest, which cannot read their file.
+const PLACES_VARIABLE: &str = "QUORUMLITE_VFS_PLACES";
 
 /// This, [`Mount::others`] and [`Mount::linked`] are locked only with a [`ForkGuard`].
 static MOUNTS: RwLock<Vec<Weak<Mount>>> = RwLock::new(Vec::new());
@@ -130,7 +133,12 @@ impl Mount {
     /// # Errors
     /// The places cannot be read, or one of the [`Variables`] is malformed.
     pub fn open(dir: &Path) -> Result<Arc<Mount>> {
-        let places = Places::load(dir)?;
+        let is_named = std::env::var_os(DIRECTORY_VARIABLE).is_some_and(|named| named == dir);
+        let places = match std::env::var(PLACES_VARIABLE) {
+            Ok(text) if is_named && is_guest(dir) => Places::from_text(dir, &text)?,
+            _ => Places::load(dir)?,
+        };
+        crate::denials::find_pipe();
         let environment = Variables::read()?;
         let _no_fork = ForkGuard::new();
         let mut mounts = MOUNTS.write();
@@ -141,7 +149,6 @@ impl Mount {
             mount.users.fetch_add(1, SeqCst);
             return Ok(mount);
         }
-        let is_named = std::env::var_os(DIRECTORY_VARIABLE).is_some_and(|named| named == dir);
         let options = std::env::var(OPTIONS_VARIABLE).ok().filter(|_| is_named);
         let options = options
             .and_then(|text| text.parse::<Options>().ok())
@@ -239,9 +246,18 @@ impl Mount {
         self.places.dir()
     }
 
+    /// See [`is_guest`].
+    pub(crate) fn is_guest(&self) -> bool {
+        is_guest(self.dir())
+    }
+
     /// The environment variables with which the extension opens this mount in another process.
-    pub fn variables(&self, options: Options) -> [(&'static str, OsString); 2] {
-        [(DIRECTORY_VARIABLE, self.dir().into()), (OPTIONS_VARIABLE, options.to_string().into())]
+    pub fn variables(&self, options: Options) -> [(&'static str, OsString); 3] {
+        [
+            (DIRECTORY_VARIABLE, self.dir().into()),
+            (OPTIONS_VARIABLE, options.to_string().into()),
+            (PLACES_VARIABLE, self.places.to_text().into()),
+        ]
     }
 
     /// Opens the mount that the environment names, if any.
@@ -251,7 +267,8 @@ impl Mount {
     pub fn from_environment() -> Result<Option<Arc<Mount>>> {
         let Some(dir) = std::env::var_os(DIRECTORY_VARIABLE) else { return Ok(None) };
         let dir = resolve(Path::new(&dir));
-        if SharedMemory::open(&dir).is_err() {
+        let is_invited = is_guest(&dir) && std::env::var_os(PLACES_VARIABLE).is_some();
+        if !is_invited && SharedMemory::open(&dir).is_err() {
             let message = format!(
                 "{DIRECTORY_VARIABLE} must name the data directory of a node that this user can \
                  read, but is {}",
@@ -295,7 +312,11 @@ impl Mount {
     }
 
     fn update_link(&self, opened: &Path, path: &Path) -> Result<()> {
-        let name = self.places.discover(opened, path)?;
+        let name = if self.is_guest() {
+            self.locate(opened, path)?
+        } else {
+            self.places.discover(opened, path)?
+        };
         let _no_fork = ForkGuard::new();
         let mut linked = self.linked.write();
         if let Some(name) = name {
@@ -321,7 +342,7 @@ impl Mount {
     pub(crate) fn connect(&self) -> io::Result<Box<dyn Link>> {
         self.connection_attempts.fetch_add(1, SeqCst);
         let local = self.cache.get().lock().local.clone();
-        local.and_then(|connect| connect().ok()).map_or_else(|| connect_socket(self.dir()), Ok)
+        local.and_then(|connect| connect().ok()).map_or_else(|| connect_socket(&self.places), Ok)
     }
 
     pub(crate) fn take_spare(&self, database: &str) -> Option<Spare> {
@@ -353,19 +374,28 @@ impl Mount {
         )
     }
 
-    /// The shared memory of the node that has sent `opened`.
-    pub(crate) fn memory(&self, opened: &Opened) -> Result<Arc<SharedMemory>> {
+    /// The shared memory of the node that has sent `opened`, and to a guest has `lent` the file.
+    pub(crate) fn memory(&self, opened: &Opened, lent: Option<&File>) -> Result<Arc<SharedMemory>> {
         let known = self.cache.get().lock().memory.clone();
         if let Some(memory) = known.filter(|memory| memory.owner() == opened.owner) {
             return Ok(memory);
         }
-        let memory = Arc::new(SharedMemory::open(self.dir())?);
+        let memory = Arc::new(match lent {
+            Some(file) => SharedMemory::lent(self.dir(), file)?,
+            None => SharedMemory::open(self.dir())?,
+        });
         self.cache.get().lock().memory = Some(memory.clone());
         Ok(memory)
     }
 
-    /// A reader of the files that `opened` describes, to be cloned.
-    pub(crate) fn reader(&self, paths: &Paths, opened: &Opened) -> Result<Arc<Reader>> {
+    /// A reader of the files that `opened` describes, to be cloned. A guest has got its
+    /// `checksums` from the node.
+    pub(crate) fn reader(
+        &self,
+        paths: &Paths,
+        opened: &Opened,
+        checksums: Option<&File>,
+    ) -> Result<Arc<Reader>> {
         let known = self.cache.get().lock().readers.get(&paths.database).cloned();
         if let Some((epoch, reader)) = known
             && epoch == opened.epoch
@@ -373,7 +403,7 @@ impl Mount {
         {
             return Ok(reader);
         }
-        let reader = Arc::new(Reader::open(paths)?);
+        let reader = Arc::new(Reader::open_with(paths, checksums)?);
         let readers = &mut self.cache.get().lock().readers;
         if readers.len().is_power_of_two() {
             readers.retain(|_, (_, reader)| reader.strong_count() > 0);

@@ -76,7 +76,11 @@ impl Spool {
     }
 
     fn on_file(&mut self, work: impl FnOnce(&File) -> io::Result<()>) -> Result<()> {
-        let file = self.file.take().map_or_else(|| tempfile::tempfile_in(&self.dir), Ok);
+        let create = || match tempfile::tempfile_in(&self.dir) {
+            Err(_) if quorumlite_pages::is_guest(&self.dir) => tempfile::tempfile(),
+            created => created,
+        };
+        let file = self.file.take().map_or_else(create, Ok);
         let result = file.and_then(|file| work(self.file.insert(file)));
         result.map_err(|error| quorumlite_pages::Error::Io(self.dir.clone(), error).into())
     }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::host::absolute;
 use quorumlite_pages::may_have_hot_journal;
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{Access, Empty, Load, Open, PlainFile, Reply, Supervise};
+use quorumlite_pages::proto::{Access, Empty, Load, Locate, Open, PlainFile, Reply, Supervise};
 
 use crate::client::{Client, should_retry};
 use crate::mount::{Mount, Options};
@@ -107,6 +108,23 @@ impl Mount {
             Open { database: name.to_owned(), access: Access::Read.into(), ..Open::default() };
         self.call(Call::Open(open), self.options().timeout)
             .is_ok_and(|reply| reply.opened.is_none())
+    }
+
+    /// As [`Places::discover`](quorumlite_pages::Places::discover), for a guest.
+    pub(crate) fn locate(&self, opened: &Path, real: &Path) -> Result<Option<String>> {
+        let opened = absolute(opened.to_owned());
+        let Some((opened, real)) = opened.to_str().zip(real.to_str()) else { return Ok(None) };
+        let request = Locate { opened: opened.to_owned(), real: real.to_owned() };
+        let timeout = self.options().timeout;
+        let mut deadline = None;
+        loop {
+            match self.call(Call::Locate(request.clone()), timeout) {
+                Err(error) if should_retry(&error, &mut deadline, timeout) => {}
+                // This node serves no guests, who must still be able to use their other files.
+                Err(error) if error.code() == ErrorCode::ConfigPermission => return Ok(None),
+                reply => return Ok(reply?.located),
+            }
+        }
     }
 
     pub(crate) fn report_plain_file(&self, path: &str, is_written: bool) -> Result<()> {

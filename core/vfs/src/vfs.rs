@@ -6,6 +6,7 @@
 
 use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_void};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::ptr::{null, null_mut};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -22,7 +23,7 @@ use rusqlite::ffi::{self, sqlite3, sqlite3_file, sqlite3_int64, sqlite3_vfs};
 use crate::api::{Api, FindVfs};
 use crate::connection::Connection;
 use crate::database_file::{DatabaseFile, Status};
-use crate::errors::report;
+use crate::errors::{denied, report};
 use crate::methods::{DEFERRED_SLEEP, Extend, File, Handle, Sqlite, guard};
 use crate::mount::Mount;
 use crate::plain_files;
@@ -324,6 +325,16 @@ unsafe extern "C" fn open(
         guard(|| {
             let is_read_only = flags & ffi::SQLITE_OPEN_READONLY != 0;
             let file = match kind {
+                // The node would refuse this user, but any SQLite can read the file.
+                ffi::SQLITE_OPEN_MAIN_DB if may_only_read(&mount, &database)? => {
+                    let writing = ffi::SQLITE_OPEN_READWRITE | ffi::SQLITE_OPEN_CREATE;
+                    let flags = flags & !writing | ffi::SQLITE_OPEN_READONLY;
+                    return Err(next!(
+                        vfs,
+                        xOpen(name, handle, flags, out_flags),
+                        ffi::SQLITE_CANTOPEN
+                    ));
+                }
                 ffi::SQLITE_OPEN_MAIN_DB if is_read_only && mount.is_unreplicated(&database) => {
                     return Err(open_plain());
                 }
@@ -354,6 +365,20 @@ unsafe extern "C" fn open(
             }
             Ok(())
         })
+    }
+}
+
+/// Whether this process is a guest that may read the file of the database `name`, but not write it.
+fn may_only_read(mount: &Mount, name: &str) -> Result<bool, c_int> {
+    if !mount.is_guest() {
+        return Ok(false);
+    }
+    let path = mount.places.paths(name).database;
+    match crate::guest::may_write(&path) {
+        Err(cause) if cause.kind() == ErrorKind::PermissionDenied => {
+            Err(report(&path, &denied(cause), ffi::SQLITE_CANTOPEN))
+        }
+        may_write => Ok(may_write.is_ok_and(|may_write| !may_write)),
     }
 }
 
@@ -422,14 +447,18 @@ fn open_database(
     } else if flags & ffi::SQLITE_OPEN_READONLY != 0 {
         file.connection.access = Access::Read;
     }
-    let failure = created.and_then(|created| created.err()?.raw_os_error());
+    let failure = created.and_then(Result::err);
     if path.is_file() || file.exists() || path.is_file() {
-        Ok(file)
-    } else if failure.is_some_and(disk::is_too_many_files) {
-        Err(report(&path, &disk::too_many_files("cannot create the file"), ffi::SQLITE_CANTOPEN))
-    } else {
-        Err(ffi::SQLITE_CANTOPEN)
+        return Ok(file);
     }
+    let reason = match failure {
+        Some(cause) if cause.raw_os_error().is_some_and(disk::is_too_many_files) => {
+            disk::too_many_files("cannot create the file")
+        }
+        Some(cause) if cause.kind() == ErrorKind::PermissionDenied => denied(cause),
+        _ => return Err(ffi::SQLITE_CANTOPEN),
+    };
+    Err(report(&path, &reason, ffi::SQLITE_CANTOPEN))
 }
 
 unsafe extern "C" fn delete(vfs: *mut sqlite3_vfs, name: *const c_char, syncs: c_int) -> c_int {

@@ -718,6 +718,9 @@ public struct Status: Sendable, Hashable {
     /// A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the
     /// process.
     public let walWarning: String?
+    /// The problems of `quorumlite run --files` on this machine, one on each line: the files
+    /// that are not replicated, that delay commits, or that were set aside.
+    public let filesWarning: String?
 }
 
 extension Status {
@@ -778,6 +781,7 @@ extension Status {
         unreplicatedFiles = native.unreplicatedFiles
         walBytes = native.walBytes
         walWarning = native.walWarning
+        filesWarning = native.filesWarning
     }
 }
 

@@ -24,7 +24,7 @@ const SEND_FLAGS: i32 = libc::MSG_NOSIGNAL;
 const SEND_FLAGS: i32 = 0;
 
 /// A connection that is registered with the runtime. It can be read and written concurrently.
-pub struct Stream(CloseOnFork<UnixStream>);
+pub struct Stream(pub(super) CloseOnFork<UnixStream>);
 
 impl Stream {
     /// The caller must have held a `ForkGuard` since it opened `stream`.
@@ -68,7 +68,7 @@ impl Stream {
 
 /// A connection whose reads and writes block.
 pub struct SyncStream {
-    socket: CloseOnFork<Socket>,
+    pub(super) socket: CloseOnFork<Socket>,
     id: FileId,
 }
 
@@ -88,15 +88,20 @@ impl SyncStream {
     pub fn is_still_open(&self) -> bool {
         FileId::of_descriptor(self.socket.as_raw_fd()).is_ok_and(|id| id == self.id)
     }
-}
 
-impl Read for SyncStream {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        // A thread that blocks in `read` is also woken, for nothing, when the peer reads its request.
+    /// A thread that blocks in `read` is also woken, for nothing, when the peer reads its request.
+    pub(super) fn await_bytes(&self) -> io::Result<()> {
         let mut events = [PollFd::new(&*self.socket, PollFlags::IN)];
         if poll(&mut events, Some(&BLOCKING_TIME.try_into().map_err(io::Error::other)?))? == 0 {
             return Err(io::ErrorKind::WouldBlock.into());
         }
+        Ok(())
+    }
+}
+
+impl Read for SyncStream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.await_bytes()?;
         self.socket.read(buffer)
     }
 }

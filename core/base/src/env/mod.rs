@@ -11,6 +11,8 @@
 pub mod acceptor;
 pub mod blocking;
 mod eager;
+#[cfg(target_os = "linux")]
+pub mod guest_socket;
 mod injected_bug;
 #[cfg_attr(windows, path = "windows/local_socket.rs")]
 pub mod local_socket;

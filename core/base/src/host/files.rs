@@ -5,12 +5,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::descriptors::open_above;
-use super::durable;
 pub use super::private::create_dir_all;
 use super::private::{self, Existing};
 use super::system;
 pub use super::system::{remove_file, rename};
 use super::temporary_folder::TemporaryFolder;
+use super::{durable, exposed};
 
 /// Creates an empty, writable file with owner-only permissions.
 pub fn create(path: &Path) -> io::Result<File> {
@@ -19,7 +19,7 @@ pub fn create(path: &Path) -> io::Result<File> {
 
 /// Copies the content of `from` to a file that is [created](create) at `to`, and does not sync it.
 pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let mut source = open_above(|| File::open(from))?;
+    let mut source = open_above(|| exposed::open(from, File::options().read(true)))?;
     io::copy(&mut source, &mut create(to)?).map(drop)
 }
 
@@ -38,7 +38,7 @@ pub fn sync(path: &Path) -> io::Result<()> {
     if TemporaryFolder::contains(path) {
         return Ok(());
     }
-    durable::sync_all(&open_above(|| File::options().write(true).open(path))?)
+    durable::sync_all(&open_above(|| exposed::open(path, File::options().write(true)))?)
 }
 
 /// Makes a directory's entries durable.
@@ -58,7 +58,7 @@ pub fn remove_if_exists(path: &Path) -> io::Result<()> {
 
 /// Removes a directory tree, if it exists.
 pub fn remove_dir_all(path: &Path) -> io::Result<()> {
-    ignore_missing(fs::remove_dir_all(path))
+    ignore_missing(exposed::in_folder(path, |path| fs::remove_dir_all(path)))
 }
 
 fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {

@@ -23,11 +23,11 @@ use windows::open_dir;
 
 #[cfg(unix)]
 use super::descriptors::open_above;
+use super::exposed;
 pub use super::file_id::FileId;
 use super::fork::{CloseOnFork, ForkGuard};
 #[cfg(unix)]
 use super::owner;
-use super::system;
 #[cfg(unix)]
 use super::system::open_dir;
 use crate::error::{Error, ErrorCode};
@@ -71,7 +71,7 @@ pub struct Folder {
 impl Folder {
     /// Opens the directory at `path`.
     pub fn open(path: &Path) -> io::Result<Folder> {
-        let path = system::canonicalize(path)?;
+        let path = exposed::canonicalize_dir(path)?;
         // A child forked before the descriptor is registered would inherit it.
         let _no_fork = ForkGuard::new();
         let handle = CloseOnFork::new(open_dir(&path)?)?;

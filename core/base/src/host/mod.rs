@@ -3,12 +3,16 @@
 //!
 //! The Windows implementations are in `windows/`.
 
+#[cfg(unix)]
+pub mod accounts;
 pub mod ballast;
 pub mod boot;
 #[cfg_attr(windows, path = "windows/descriptors.rs")]
 pub mod descriptors;
 pub mod disk;
 pub mod durable;
+#[cfg_attr(not(target_os = "linux"), path = "not_exposed.rs")]
+pub mod exposed;
 mod file_id;
 pub mod files;
 pub mod floats;

@@ -15,6 +15,8 @@ use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
+use super::exposed;
+
 /// Opens the parent of `path`, if this process is root and the parent is another user's.
 pub(super) fn foreign_parent(path: &Path) -> Option<(File, &OsStr)> {
     let parent = path.parent()?;
@@ -22,7 +24,7 @@ pub(super) fn foreign_parent(path: &Path) -> Option<(File, &OsStr)> {
     if !geteuid().is_root() || parent.metadata().ok()?.uid() == 0 {
         return None;
     }
-    Some((File::open(parent).ok()?, name))
+    Some((exposed::open_dir(parent).ok()?, name))
 }
 
 /// The owner of `dir`, if this process is root and `dir` is another user's.

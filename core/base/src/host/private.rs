@@ -11,6 +11,7 @@ use std::path::Path;
 use rustix::fs::OFlags;
 
 use super::descriptors::open_above;
+use super::exposed;
 #[cfg(unix)]
 use super::owner;
 
@@ -44,7 +45,7 @@ fn create_subfolder(path: &Path) -> io::Result<()> {
     {
         return owner::create_dir(&parent, name);
     }
-    builder().create(path)
+    exposed::in_folder(path, |path| builder().create(path))
 }
 
 /// Creates the directory `path` for this process's user.
@@ -52,7 +53,7 @@ pub fn create_dir(path: &Path) -> io::Result<()> {
     #[cfg(windows)]
     return crate::host::user::create_dir(path);
     #[cfg(unix)]
-    builder().create(path)
+    exposed::in_folder(path, |path| builder().create(path))
 }
 
 fn builder() -> DirBuilder {
@@ -65,6 +66,13 @@ fn builder() -> DirBuilder {
 
 /// Opens a file to read and write, and creates it if it is missing.
 pub fn create_file(path: &Path, existing: Existing) -> io::Result<File> {
+    // Truncating could reach any file, through a hard link.
+    if existing == Existing::Truncate && exposed::is_exposed(path) {
+        return match exposed::in_folder(path, |path| std::fs::remove_file(path)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => create_file(path, Existing::Refuse),
+        };
+    }
     let truncates = existing == Existing::Truncate;
     let is_new = existing == Existing::Refuse;
     #[cfg(unix)]
@@ -72,11 +80,12 @@ pub fn create_file(path: &Path, existing: Existing) -> io::Result<File> {
         let mut flags = OFlags::RDWR | OFlags::CREATE;
         flags.set(OFlags::TRUNC, truncates);
         flags.set(OFlags::EXCL, is_new);
+        flags.set(OFlags::NOFOLLOW, exposed::is_exposed(path));
         return open_above(|| owner::open_file(&parent, name, flags));
     }
     let mut options = File::options();
     options.read(true).write(true).create(true).truncate(truncates).create_new(is_new);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    open_above(|| options.open(path))
+    open_above(|| exposed::open(path, &options))
 }

@@ -1,16 +1,26 @@
 //! Platform-specific file and process calls for Unix. `windows/system.rs` has the same interface.
 
-use std::fs::File;
-pub use std::fs::{canonicalize, remove_file, rename};
+pub use std::fs::canonicalize;
+use std::fs::{self, File};
 use std::io;
 pub use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::durable;
+use super::{durable, exposed};
+
+pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
+    exposed::in_folder(path.as_ref(), |path| fs::remove_file(path))
+}
+
+pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
+    exposed::in_folder(from.as_ref(), |from| {
+        exposed::in_folder(to.as_ref(), |to| fs::rename(from, to))
+    })
+}
 
 /// Opens a directory to read its metadata.
 pub fn open_dir(path: &Path) -> io::Result<File> {
-    File::open(path)
+    exposed::open_dir(path)
 }
 
 /// Opens a file that is read after its folder is removed.
@@ -20,12 +30,12 @@ pub fn open_before_removal(path: &Path) -> io::Result<File> {
 
 /// Makes a directory's entries durable.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
-    durable::sync_all(&File::open(path)?)
+    durable::sync_all(&open_dir(path)?)
 }
 
 /// Like [`sync_dir`], but skips a directory that this user may write to and not read.
 pub fn sync_foreign_dir(path: &Path) -> io::Result<()> {
-    match File::open(path) {
+    match open_dir(path) {
         Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         dir => durable::sync_all(&dir?),
     }

@@ -8,6 +8,9 @@ use XSLoader ();
 
 our $has_vfs = !$ENV{QUORUMLITE_VFS};
 
+# A server may replace the environment later.
+my $EXTENSION = $ENV{QUORUMLITE_EXTENSION};
+
 # Only the VFS can open this path.
 my $PROBE = '/quorumlite-no-folder/quorumlite-vfs-probe';
 
@@ -29,7 +32,7 @@ sub load_vfs {
     eval {
         my $scratch = open_database(':memory:');
         $scratch->sqlite_enable_load_extension(1);
-        $scratch->sqlite_load_extension($ENV{QUORUMLITE_EXTENSION});
+        $scratch->sqlite_load_extension($EXTENSION);
         1;
     } or fail($@);
     eval { open_database($PROBE) } or fail('its SQLite still opens files without the VFS');

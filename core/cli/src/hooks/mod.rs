@@ -8,12 +8,16 @@
 //! `vfs/vfs.rs`) through the application's driver. If anything fails, it ends the process, because
 //! the application could catch an exception and then write to the plain file.
 
+#[cfg(target_os = "linux")]
+mod public_folder;
+
 use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use quorumlite::{Error, ErrorCode, Result};
+use tempfile::TempDir;
 
 use crate::failure::unusable;
 
@@ -68,8 +72,11 @@ pub fn with_startup_folder(
     extension: &Path,
     mut variables: Variables,
 ) -> Result<(Variables, PathBuf)> {
+    let (folder, extension) = create_startup_folder(dir, extension)?;
+    let extension = extension.as_path();
     variables.push((EXTENSION, extension.into()));
-    let folder = write_startup_folder(dir, &stored(&variables))?;
+    write_files(folder.path(), &stored(&variables)).map_err(|e| unusable(folder.path(), e))?;
+    let folder = folder.keep();
     let quoted = |text: String| OsString::from(serde_json::json!(text).to_string());
     let preload = folder.join(PRELOAD).display().to_string();
     let library = extension.display();
@@ -132,25 +139,44 @@ fn stored(variables: &Variables) -> Vec<u8> {
     variables.iter().cloned().chain(inherited).flat_map(entry).collect()
 }
 
-/// Writes the folder to the user's cache, or else to the data directory `dir`. A temporary
-/// folder could be cleaned up while descendants of this process still need it.
-fn write_startup_folder(dir: &Path, variables: &[u8]) -> Result<PathBuf> {
+/// Our folder in the user's cache.
+pub fn cache_folder() -> Option<PathBuf> {
     let named = ["XDG_CACHE_HOME", "LOCALAPPDATA"].into_iter().filter_map(env::var_os);
     let mut caches = named.map(PathBuf::from).chain(env::home_dir().map(|h| h.join(".cache")));
-    let cache = caches.find(|cache| cache.is_absolute());
-    if let Some(Ok(folder)) = cache.map(|cache| write_files(&cache.join("quorumlite"), variables)) {
-        return Ok(folder);
-    }
-    write_files(&dir.join("startup"), variables).map_err(|e| unusable(dir, e))
+    caches.find(|cache| cache.is_absolute()).map(|cache| cache.join("quorumlite"))
 }
 
-/// The files get the default permissions, so that a command that changes its user can read them.
-fn write_files(parent: &Path, variables: &[u8]) -> io::Result<PathBuf> {
-    fs::create_dir_all(parent)?;
-    let folder = tempfile::Builder::new().prefix("run-").tempdir_in(parent)?;
-    fs::write(folder.path().join("variables"), variables)?;
-    for (name, text) in SCRIPTS {
-        fs::write(folder.path().join(name), text)?;
+/// Creates the folder in the user's cache, or else in the data directory `dir`. A temporary folder
+/// could be cleaned up while descendants of this process still need it. Also returns the path from
+/// which those can load `extension`.
+fn create_startup_folder(dir: &Path, extension: &Path) -> Result<(TempDir, PathBuf)> {
+    let cache = cache_folder();
+    #[cfg(target_os = "linux")]
+    if rustix::process::geteuid().is_root() {
+        return public_folder::create(cache, extension);
     }
-    Ok(folder.keep())
+    let create = |parent: PathBuf| {
+        fs::create_dir_all(&parent)?;
+        let folder = tempfile::Builder::new().prefix("run-").tempdir_in(parent)?;
+        // A full disk shows only now.
+        write_files(folder.path(), &[]).map(|()| (folder, extension.to_owned()))
+    };
+    if let Some(Ok(created)) = cache.map(create) {
+        return Ok(created);
+    }
+    create(dir.join("startup")).map_err(|e| unusable(dir, e))
+}
+
+fn write_files(folder: &Path, variables: &[u8]) -> io::Result<()> {
+    let scripts = SCRIPTS.map(|(name, text)| (name, text.as_bytes()));
+    for (name, bytes) in scripts.into_iter().chain([("variables", variables)]) {
+        fs::write(folder.join(name), bytes)?;
+        // The command may change its user, whatever the umask is.
+        #[cfg(unix)]
+        fs::set_permissions(
+            folder.join(name),
+            std::os::unix::fs::PermissionsExt::from_mode(0o644),
+        )?;
+    }
+    Ok(())
 }

@@ -14,6 +14,18 @@ pub struct RunArgs {
     /// is beside or in the first.
     #[arg(long, value_name = "PATH")]
     pub database: Vec<PathBuf>,
+    /// A folder whose other files are replicated too, such as uploads, keys and settings. It may
+    /// contain the databases, and need not exist. May be repeated. It needs Linux, and one active
+    /// instance.
+    #[arg(long, value_name = "FOLDER")]
+    pub files: Vec<PathBuf>,
+    /// Leave something out of --files: a name at any depth, such as '*.log', or a path with a slash,
+    /// such as data/cache. May be repeated.
+    #[arg(long, value_name = "PATTERN", requires = "files")]
+    pub exclude: Vec<String>,
+    /// The size of the largest file that --files replicates. The log and the status name larger ones.
+    #[arg(long, value_name = "BYTES", default_value_t = 2 << 30, requires = "files")]
+    pub max_file_bytes: u64,
     /// On how many machines of a cluster the command runs. It is started again whenever it ends.
     /// The default is `one`.
     #[arg(long, value_name = "COUNT")]

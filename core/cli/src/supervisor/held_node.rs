@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorumlite::pages::{FILES_TARGET, PROGRESS_TARGET};
 use quorumlite::supervision::{Fence, Instance};
@@ -15,6 +16,9 @@ use super::supervisor_file::SupervisorFile;
 use super::{say, summary};
 use crate::failure::{Failure, print_error, unusable};
 use crate::paths;
+
+/// How long closing waits for the replicated folders to be synced.
+const SYNC_TIME: Duration = Duration::from_secs(5);
 
 /// The open node of one `run`.
 pub struct HeldNode {
@@ -87,6 +91,16 @@ impl HeldNode {
         Ok(Some(held))
     }
 
+    /// Takes one step in adopting the databases and the folders with which the cluster starts. Returns
+    /// why the command must still wait, if it must.
+    pub async fn compare_files(&self) -> Result<Option<String>> {
+        if let Some(reason) = self.replication.compare_files().await? {
+            return Ok(Some(reason));
+        }
+        let is_supervised = self.instances().is_some();
+        self.replication.folders.prepare(&self.node, is_supervised, self.is_member).await
+    }
+
     /// `None` if the command runs once.
     pub fn instances(&self) -> Option<Instances> {
         if let Duty::Supervise(instances, _) = self.duty { Some(instances) } else { None }
@@ -105,6 +119,8 @@ impl HeldNode {
     /// Closes the handle, which hands leadership over.
     pub async fn close(&self) {
         self.stop_supervising();
+        // Without this, the files are only read again at the next start.
+        _ = tokio::time::timeout(SYNC_TIME, self.replication.folders.close()).await;
         // Closing can fail only if writes are queued.
         _ = self.node.close().await;
     }

@@ -1,6 +1,7 @@
 //! Runs one command with the VFS, until it and its descendants have ended or must stop.
 
 use std::ffi::OsStr;
+use std::pin::pin;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 use std::{fs, io};
@@ -14,8 +15,10 @@ use super::monitor::{Condition, Monitor};
 use super::probe::Prober;
 use super::process::{ProcessTree, Signals};
 use super::replication::WriterWatch;
+use super::root::Guard;
 use super::running_file::RunningFile;
 use super::say;
+use crate::failure::unusable;
 use crate::hooks;
 
 /// How long a command may take to stop, when `run` is stopped or the application is moved.
@@ -33,6 +36,8 @@ const MAX_TIME_WITHOUT_MAJORITY: Duration = Duration::from_secs(9);
 const MAX_TIME_WITH_FAULT: Duration = Duration::from_secs(1);
 /// When to say that background processes keep `run` from returning.
 const BACKGROUND_NOTICE: Duration = Duration::from_secs(1);
+/// When to say that the command waits for its files.
+const FILES_NOTICE: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Kind {
@@ -46,6 +51,8 @@ pub enum End {
     Exited(ExitStatus),
     /// It could not start. `status` is the exit status for `run --once`.
     Failed { reason: String, status: i32 },
+    /// Its writes cannot be replicated, for this reason, on any machine.
+    Unreplicated(String),
     /// `run` was told to stop before the command started, or while it supervised it.
     Stopped(Option<ExitStatus>),
     /// It was ended, so that another machine can run it. `is_move` is false if a fault is the
@@ -81,6 +88,13 @@ pub async fn run(
         Ok(environment) => environment,
         Err(error) => return End::Failed { reason: error.to_string(), status: 2 },
     };
+    let guard = match Guard::start(&mut command, dir, &folder) {
+        Ok(guard) => guard,
+        Err(error) => {
+            _ = fs::remove_dir_all(&folder);
+            return End::Failed { reason: unusable(&folder, error).to_string(), status: 2 };
+        }
+    };
     let is_instance = held.instances().is_some() || !held.is_member && !args.if_active;
     let supervision = match held.replication.supervise(writes_as, is_instance).await {
         Ok(supervision) => supervision,
@@ -89,10 +103,20 @@ pub async fn run(
             return End::Failed { reason: error.to_string(), status: 1 };
         }
     };
+    if let Some(end) = put_files_in_place(fence, held, monitor, signals).await {
+        _ = fs::remove_dir_all(folder);
+        supervision.finish(Duration::ZERO).await;
+        return end;
+    }
     let is_application = is_instance && kind == Kind::Application && !args.once;
     let is_brief = kind == Kind::Before || held.instances().is_none();
     // A migration tool with a SQLite of its own must be able to finish a new file.
-    let mut writers = held.replication.watch_writers(kind == Kind::Application, is_brief).await;
+    let mut writers =
+        held.replication.watch_writers(kind == Kind::Application, is_brief, is_application).await;
+    let folders = &held.replication.folders;
+    // A second `run` of a standalone node is no application, whose `run` may have --files.
+    let is_first = is_application && (held.is_member || held.node.is_owner());
+    let _other_files = if is_first { folders.watch_other_files().await } else { None };
     // The command would never see a Ctrl-C that was pressed before it existed.
     let may_start = signals.stop_requested().now_or_never().is_none();
     let end = match may_start.then(|| ProcessTree::spawn(command.envs(variables))) {
@@ -104,6 +128,7 @@ pub async fn run(
             monitor.intent.send_modify(|intent| {
                 intent.is_serving = kind == Kind::Application;
                 intent.answers = prober.as_ref().map(Prober::answers);
+                intent.denial = guard.as_ref().map(|guard| guard.denial.clone());
             });
             let running =
                 Running { tree, fence, kind, prober, exited: None, end: None, kill_at: None };
@@ -116,12 +141,20 @@ pub async fn run(
     };
     monitor.intent.send_modify(|intent| intent.is_serving = false);
     // A file that the application has changed can be adopted only until the lock is released.
-    let waits = !matches!(end, End::Failed { .. } | End::Yielded { is_move: false, .. });
+    let waits = !matches!(
+        end,
+        End::Failed { .. } | End::Unreplicated(_) | End::Yielded { is_move: false, .. }
+    );
     let time = if waits { STOP_TIME } else { Duration::ZERO };
     let end = match (writers.finish(time).await, end) {
         (Some(reason), End::Exited(_)) => End::Failed { reason, status: 1 },
         (_, end) => end,
     };
+    if folders.failure().is_none()
+        && tokio::time::timeout(time.max(SHORT_STOP_TIME), folders.flush()).await != Ok(true)
+    {
+        say("warning: the last changes to the files of --files were not replicated").await;
+    }
     supervision.finish(time).await;
     // Elsewhere, descendants may be left, whose children would write to the plain file without it.
     if cfg!(any(target_os = "linux", windows)) {
@@ -129,6 +162,37 @@ pub async fn run(
         _ = tokio::time::timeout(KILL_TIME, removed).await;
     }
     end
+}
+
+/// Returns why the command cannot start, if it cannot. The first copy of large folders takes long.
+async fn put_files_in_place(
+    fence: Option<Fence>,
+    held: &HeldNode,
+    monitor: &mut Monitor,
+    signals: &mut Signals,
+) -> Option<End> {
+    let mut activated = pin!(held.replication.folders.activate(fence, held.instances().is_some()));
+    let mut notice_at = Some(Instant::now() + FILES_NOTICE);
+    loop {
+        tokio::select! {
+            biased;
+            activated = &mut activated => {
+                let reason = activated.err()?.message().to_owned();
+                return Some(End::Failed { reason, status: 1 });
+            }
+            () = signals.stop_requested() => return Some(End::Stopped(None)),
+            now = monitor.next() => {
+                let is_out = now.outage.as_ref().is_some_and(|(_, since)| since.elapsed() > MAX_TIME_WITHOUT_MAJORITY);
+                if fence.is_some() && (is_out || now.is_replaced(fence) || now.lost_commit == fence) {
+                    let reason = "a failure has interrupted the copying of the files".to_owned();
+                    return Some(End::Failed { reason, status: 1 });
+                }
+                if notice_at.take_if(|at| Instant::now() >= *at).is_some() {
+                    say("copying or comparing the files of --files before the command starts").await;
+                }
+            }
+        }
+    }
 }
 
 struct Running {
@@ -184,8 +248,16 @@ impl Running {
                 }
                 now = monitor.next() => {
                     if let Some(reason) = writers.failure() {
-                        self.end.get_or_insert(End::Failed { reason, status: 1 });
+                        self.end.get_or_insert(match self.kind {
+                            Kind::Application => End::Unreplicated(reason),
+                            Kind::Before => End::Failed { reason, status: 1 },
+                        });
                         self.terminate(SHORT_STOP_TIME);
+                    }
+                    // Its commits no longer return, so it could not stop in order.
+                    if let Some(reason) = held.replication.folders.failure() {
+                        self.end.get_or_insert(End::Failed { reason, status: 1 });
+                        self.terminate(Duration::ZERO);
                     }
                     if !is_terminated && let Some(reason) = self.probe_verdict(&now) {
                         say(format!("ending the command, because {reason}")).await;

@@ -58,6 +58,7 @@ impl Supervisor<'_> {
                     Failure::usage(reason).report(false);
                     Err(Failure::Ended(status))
                 }
+                End::Unreplicated(reason) => Err(unreplicated(reason)),
                 End::Exited(status) => Ok(Some(status)),
                 End::Stopped(None) => Err(Failure::Interrupted),
                 End::Stopped(status) => Ok(status),
@@ -78,6 +79,7 @@ impl Supervisor<'_> {
             };
             let began = Instant::now();
             let end = self.run_active(lock.is_some()).await;
+            self.held.replication.folders.deactivate();
             if matches!(end, Ok(End::Stopped(_))) {
                 self.held.stop_supervising();
             }
@@ -85,6 +87,7 @@ impl Supervisor<'_> {
             self.release(acquired).await;
             let reason = match end? {
                 End::Stopped(status) => return Ok(status),
+                End::Unreplicated(reason) => return Err(unreplicated(reason)),
                 End::Yielded { .. } => continue,
                 End::Exited(status) if status.success() => "the command has ended".to_owned(),
                 End::Exited(status) => format!("the command has ended ({status})"),
@@ -97,7 +100,7 @@ impl Supervisor<'_> {
     /// Waits until the cluster has adopted the files of new places. Without them, the application
     /// would create empty databases. Returns false if `run` is told to stop meanwhile.
     async fn wait_for_files(&mut self) -> Result<bool, Failure> {
-        let replication = &self.held.replication;
+        let held = self.held;
         let once = self.held.instances().is_none();
         let began = Instant::now();
         let mut said = String::new();
@@ -106,7 +109,7 @@ impl Supervisor<'_> {
             let compared = tokio::select! {
                 biased;
                 () = self.signals.stop_requested() => return Ok(false),
-                compared = sleep(pause).then(|()| replication.compare_files()) => compared,
+                compared = sleep(pause).then(|()| held.compare_files()) => compared,
             };
             let reason = match compared {
                 Ok(None) => break,
@@ -117,12 +120,12 @@ impl Supervisor<'_> {
             if let Some(reason) = self.monitor.condition.borrow().stopped.clone() {
                 return Err(unavailable(ErrorCode::NodeStopped, reason));
             }
-            if once && began.elapsed() > replication.timeout() {
+            if once && began.elapsed() > held.replication.timeout() {
                 return Err(unavailable(ErrorCode::DatabaseUnavailable, reason));
             }
             let is_brief = began.elapsed() < COMPARE_PAUSES[1];
             pause = COMPARE_PAUSES[usize::from(!is_brief)];
-            if !is_brief && reason != said {
+            if !is_brief && reason != said && !reason.is_empty() {
                 say(&reason).await;
                 said = reason;
             }
@@ -214,6 +217,7 @@ impl Supervisor<'_> {
                 None => false,
                 Some(BEFORE_LOCK) if !self.held.is_member => return Ok(Some(None)),
                 Some(BEFORE_LOCK) => true,
+                Some(_) if !self.held.replication.folders.can_activate() => false,
                 Some(_) => may_be_free && now.unfenced.is_empty() && is_target.unwrap_or(is_due),
             };
             if let Some(name) = lock.filter(|_| may_try && now.outage.is_none())
@@ -296,6 +300,11 @@ async fn run_hook(flag: &str, line: &Option<String>) -> Result<(), String> {
     _ = child.kill();
     tokio::task::spawn_blocking(move || child.wait());
     Err(failed(&format_args!("it took longer than {} s", HOOK_TIMEOUT.as_secs())))
+}
+
+fn unreplicated(reason: String) -> Failure {
+    Failure::usage(reason).report(false);
+    Failure::Ended(1)
 }
 
 fn unavailable(code: ErrorCode, reason: String) -> Failure {

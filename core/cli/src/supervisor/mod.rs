@@ -7,6 +7,8 @@
 
 mod alarms;
 mod args;
+#[cfg_attr(not(target_os = "linux"), path = "no_folders.rs")]
+mod folders;
 #[cfg(feature = "http")]
 mod health_route;
 mod held_node;
@@ -16,11 +18,19 @@ mod lifecycle;
 mod monitor;
 pub mod move_command;
 mod options;
+#[cfg(target_os = "linux")]
+mod other_files;
+#[cfg(target_os = "linux")]
+mod own_sqlite;
 mod probe;
 #[cfg_attr(windows, path = "windows.rs")]
 mod process;
+#[cfg(target_os = "linux")]
+mod processes;
 mod replication;
-mod running_file;
+#[cfg_attr(not(target_os = "linux"), path = "no_root.rs")]
+mod root;
+pub mod running_file;
 #[cfg(unix)]
 mod subreaper;
 mod summary;

@@ -39,6 +39,8 @@ pub struct Intent {
     pub is_serving: bool,
     /// The results of `--probe` for that command.
     pub answers: Option<watch::Receiver<Answers>>,
+    /// Why a process of that command has recently been unable to use its database.
+    pub denial: Option<watch::Receiver<Option<String>>>,
     /// The cluster has the files that the command needs. Until then, this machine is no standby.
     pub has_files: bool,
     /// When the lifecycle last waited for a check.
@@ -142,7 +144,10 @@ impl Condition {
             _ if !self.is_verified || self.checked.elapsed() > MAX_AGE => {
                 Some("catching up".into())
             }
-            _ => intent.answers.as_ref()?.borrow().problem(),
+            _ => {
+                let denial = intent.denial.as_ref().and_then(|denial| denial.borrow().clone());
+                denial.or_else(|| intent.answers.as_ref()?.borrow().problem())
+            }
         }
     }
 

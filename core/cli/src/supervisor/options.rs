@@ -39,6 +39,18 @@ impl Variables {
         Ok(variables)
     }
 
+    /// The variables that only the node needs. Some have secrets, or URLs with credentials, and a
+    /// `run` within the command would refuse the others without those.
+    #[cfg(target_os = "linux")]
+    pub fn of_node() -> Vec<String> {
+        const SECRETS: [&str; 3] = ["SECRET", "TOKEN", "BACKUP_KEY"];
+        const SHARED: [&str; 4] = ["NODE_ID", "TIMEOUT", "CONSISTENCY", "EARLY_UNLOCK"];
+        let command = Variables::augment_args(Command::new("quorumlite"));
+        let options = command.get_arguments().map(|arg| arg.get_id().as_str().to_uppercase());
+        let own = options.filter(|name| !SHARED.contains(&name.as_str()));
+        own.chain(SECRETS.map(String::from)).map(|name| format!("QUORUMLITE_{name}")).collect()
+    }
+
     /// `stays` is false for a node that exits with a short command, and so joins without a vote.
     pub fn config(&self, dir: &Path, stays: bool) -> quorumlite::Result<Config> {
         // A dial-out replica must ask for its role, so that a forgotten `listen` is an error.

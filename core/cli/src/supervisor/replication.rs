@@ -15,8 +15,9 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::args::RunArgs;
+use super::folders::{FolderOptions, Folders};
 use super::options::Variables;
-use super::say;
+use super::{root, say};
 use crate::failure::unusable;
 use crate::{hooks, paths};
 
@@ -30,6 +31,7 @@ pub struct Replication {
     pub first: PathBuf,
     /// The library that the command's processes load.
     pub extension: PathBuf,
+    pub folders: Folders,
     mount: Arc<Mount>,
     options: Options,
     adopts_replaced: bool,
@@ -51,6 +53,7 @@ impl Replication {
         };
         // These checks come first, so that a refusal leaves nothing behind.
         let places = Places::parse(&all)?;
+        root::protect(places.dir())?;
         // A cron job with a mistyped path would otherwise be skipped everywhere, without a word.
         if args.if_active && !paths::is_data_directory(places.dir()) {
             let message = format!(
@@ -59,6 +62,8 @@ impl Replication {
             );
             return Err(Error::new(ErrorCode::ConfigDatabases, message));
         }
+        let folder_options =
+            FolderOptions::parse(args, &places, variables.node.stores.backups.as_deref())?;
         let extension = hooks::find_extension()?;
         variables.config(places.dir(), true)?.validate()?;
         let named = all.iter().flat_map(|place| paths::directories_at(place));
@@ -68,13 +73,17 @@ impl Replication {
         #[cfg(unix)]
         raise_descriptor_limit();
         let places = set_places(places)?;
+        // The directory may be new.
+        root::protect(places.dir())?;
         places.search_links(usize::MAX);
         let mount = Mount::open(&create_data_directory(places.dir())?)?;
+        let options = variables.of_connections();
         Ok(Replication {
             first,
             extension,
+            folders: Folders::new(folder_options, &mount, options),
             mount,
-            options: variables.of_connections(),
+            options,
             adopts_replaced: args.adopt_replaced,
         })
     }
@@ -134,8 +143,14 @@ impl Replication {
     }
 
     /// Starts to watch for programs that write without the VFS. If it `locks`, they are locked out.
-    /// The new files of a command that `is_brief` are adopted at its end.
-    pub async fn watch_writers(&self, locks: bool, is_brief: bool) -> WriterWatch {
+    /// The new files of a command that `is_brief` are adopted at its end. If it `is_service`, only
+    /// the application itself can make it fail.
+    pub async fn watch_writers(
+        &self,
+        locks: bool,
+        is_brief: bool,
+        is_service: bool,
+    ) -> WriterWatch {
         let (stop, stopped) = mpsc::channel();
         let (failed, failure) = oneshot::channel();
         #[cfg(target_os = "linux")]
@@ -146,12 +161,14 @@ impl Replication {
                 spawn_blocking(move || super::unreplicated::Watcher::new(mount, options)).await
             {
                 spawn_blocking(move || {
-                    watcher.run(locks, is_brief, &stopped).map_err(|reason| failed.send(reason))
+                    watcher
+                        .run(locks, is_brief, is_service, &stopped)
+                        .map_err(|reason| failed.send(reason))
                 });
             }
         }
         #[cfg(not(target_os = "linux"))]
-        drop((locks, is_brief, stopped, failed));
+        drop((locks, is_brief, is_service, stopped, failed));
         WriterWatch { stop, failure }
     }
 }

@@ -2,10 +2,13 @@
 //! tell. The cluster's lock says less: it is also held during `--before`, and after a kill.
 
 use std::fs::{File, TryLockError};
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 use quorumlite::host::{Existing, create_file};
+
+use super::say;
 
 const NAME: &str = "quorumlite.running";
 /// A job has a shared lock for the moment in which it looks.
@@ -16,16 +19,36 @@ const PAUSE: Duration = Duration::from_millis(2);
 pub struct RunningFile(File);
 
 impl RunningFile {
-    /// Returns `None` if that fails, as it does beside another `run` of a standalone node.
+    /// Returns `None` beside another `run` of a standalone node, and after warning of a failure.
     pub async fn lock(dir: &Path) -> Option<RunningFile> {
-        let file = create_file(&dir.join(NAME), Existing::Keep).ok()?;
-        for _ in 0..ATTEMPTS {
-            if file.try_lock().is_ok() {
-                return Some(RunningFile(file));
+        let path = dir.join(NAME);
+        match RunningFile::try_lock(&path).await {
+            Ok(locked) => locked,
+            Err(error) => {
+                let path = path.display();
+                say(format!("warning: --if-active skips all jobs here, because {path} cannot be locked: {error}")).await;
+                None
             }
-            tokio::time::sleep(PAUSE).await;
         }
-        None
+    }
+
+    async fn try_lock(path: &Path) -> io::Result<Option<RunningFile>> {
+        let file = create_file(path, Existing::Keep)?;
+        for _ in 0..ATTEMPTS {
+            match file.try_lock() {
+                Ok(()) => return Ok(Some(RunningFile(file))),
+                Err(TryLockError::WouldBlock) => tokio::time::sleep(PAUSE).await,
+                Err(TryLockError::Error(error)) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the application of the data directory `dir` runs on this machine, or this process is a
+    /// part of it.
+    #[cfg(target_os = "linux")]
+    pub fn is_instance_here(dir: &Path) -> bool {
+        RunningFile::is_locked(dir) || quorumlite::supervision::Instance::of(dir).is_some()
     }
 
     /// Whether some `run` holds the lock in the data directory `dir`.

@@ -8,11 +8,11 @@
 //! - Somebody has closed it and its WAL after opening both for writing. The node also closes the
 //!   checksums.
 //!
-//! The last two come from inotify, and so cover programs that end at once.
+//! The last two come from inotify, and so cover programs that end at once. If such a program is
+//! [the application itself](OwnSqlite), it is ended.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
-use std::fs;
+use std::ffi::{OsStr, OsString};
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
@@ -24,17 +24,22 @@ use std::time::{Duration, Instant};
 use quorumlite::ErrorCode;
 use quorumlite::pages::markers::BUSY_EXTENSION;
 use quorumlite::pages::{FOLDER, Mount, Options, original_path};
-use rustix::fs::OFlags;
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 
+use super::own_sqlite::OwnSqlite;
+use super::processes::{Processes, Program, Use};
 use crate::failure::print_error;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The processes are searched in at most this share of the time.
 const SEARCH_SHARE: u32 = 200;
+/// The same when a database that is in doubt has just been opened.
+const URGENT_SEARCH_SHARE: u32 = 4;
 const MAX_SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 /// All programs of a user share the limit on watches.
 const MAX_FOLDERS: usize = 2000;
+/// At the start, this many files are searched for databases.
+const MAX_LISTED: usize = 500;
 
 const WAY_OUT: &str = "Start the program with `quorumlite run`. If you did, its SQLite is linked \
                        statically, translated to Go, encrypted or older than 3.32: build the \
@@ -59,6 +64,7 @@ pub struct Watcher {
     busy: BTreeSet<PathBuf>,
     /// Where the node has moved an unlocked one, because it could not adopt the changes.
     kept: Option<PathBuf>,
+    own_sqlite: OwnSqlite,
 }
 
 impl Watcher {
@@ -75,43 +81,83 @@ impl Watcher {
             unlocked: BTreeSet::new(),
             busy: BTreeSet::new(),
             kept: None,
+            own_sqlite: OwnSqlite::default(),
         };
         let folders = mount.places().existing_folders().take(MAX_FOLDERS);
         watcher.watch(mount.dir().join(FOLDER));
         for folder in folders {
             watcher.watch(folder);
         }
+        // A server may open its database only briefly at its start, and then wait for requests.
+        for name in mount.places().list_in_use(MAX_LISTED) {
+            watcher.own_sqlite.watch(&name, &wal_of(&mount.places().paths(&name).database));
+        }
         watcher
     }
 
     /// Watches until `stop` is closed. If it `locks`, a process that is found can no longer write.
     /// If the command `is_brief`, the files of programs that were not found count as its own too,
-    /// and are adopted at the end.
+    /// and are adopted at the end. If it `is_service`, only the application itself can end it.
     ///
     /// # Errors
     /// Why a file that such a program has written cannot be replicated.
-    pub fn run(mut self, locks: bool, is_brief: bool, stop: &Receiver<()>) -> Result<(), String> {
+    pub fn run(
+        mut self,
+        locks: bool,
+        is_brief: bool,
+        is_service: bool,
+        stop: &Receiver<()>,
+    ) -> Result<(), String> {
         let mut held = BTreeMap::new();
-        let mut next_search = Instant::now();
-        while stop.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        let mut warnings = BTreeSet::new();
+        let mut last_read = Instant::now();
+        let mut last_search = (Instant::now(), Duration::ZERO);
+        loop {
+            let (searched, took) = last_search;
+            let opening =
+                is_service.then(|| self.own_sqlite.await_opening(POLL_INTERVAL)).flatten();
+            let pause = if opening.is_some() { Duration::ZERO } else { POLL_INTERVAL };
+            if stop.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+                break;
+            }
             let known = self.reported.len();
-            self.read_events(false);
-            let began = Instant::now();
-            if began < next_search && self.reported.len() == known {
+            let is_urgent =
+                opening == Some(true) && searched.elapsed() >= took * URGENT_SEARCH_SHARE;
+            if last_read.elapsed() >= POLL_INTERVAL {
+                self.read_events(false);
+                last_read = Instant::now();
+            }
+            let is_due = searched.elapsed() >= MAX_SEARCH_INTERVAL.min(took * SEARCH_SHARE);
+            if !is_due && !is_urgent && self.reported.len() == known {
                 continue;
             }
-            let writers = self.find_writers();
-            next_search = Instant::now() + MAX_SEARCH_INTERVAL.min(began.elapsed() * SEARCH_SHARE);
+            let began = Instant::now();
+            let processes = Processes::list();
+            let writers = self.find_writers(&processes);
+            last_search = (Instant::now(), began.elapsed());
             for (path, name, program) in writers {
-                self.report(&name, &program);
-                if is_kept(&path) {
-                    return Err(lost_writes(&path));
-                } else if locks {
+                self.report(&name, &program.name);
+                let locked = match () {
+                    () if is_kept(&path) => Err(lost_writes(&path)),
                     // This is repeated, because the node has no lock on a file that is still empty.
-                    if let Some(lock) = self.hold(&name)? {
-                        held.insert(name, lock);
+                    () if locks => self.hold(&name),
+                    () => Ok(None),
+                };
+                match locked {
+                    Ok(lock) => held.extend(lock.map(|lock| (name, lock))),
+                    Err(reason) if !is_service || processes.is_application(&program) => {
+                        return Err(reason);
                     }
+                    Err(reason) if warnings.insert(reason.clone()) => {
+                        print_error(format_args!("quorumlite: warning: {reason}"));
+                    }
+                    Err(_) => {}
                 }
+            }
+            if let Some((program, name)) =
+                self.own_sqlite.verdict(&processes).filter(|_| is_service)
+            {
+                return Err(cannot_replicate(&program, &self.mount.places().paths(&name).database));
             }
         }
         self.read_events(true);
@@ -147,6 +193,7 @@ impl Watcher {
     }
 
     fn report(&mut self, name: &str, program: &str) {
+        self.own_sqlite.watch(name, &wal_of(&self.mount.places().paths(name).database));
         if !self.mount.places().paths(name).checksums.exists() {
             self.unlocked.insert(name.to_owned());
         }
@@ -254,42 +301,45 @@ impl Watcher {
         self.closes.retain(|path, _| touched.contains(path));
     }
 
-    /// The files that descendants of this process have open without the VFS: the path, the name of
-    /// the database, and that of the program.
-    fn find_writers(&self) -> Vec<(PathBuf, String, String)> {
-        let list = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();
-        let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
-        let children = |process: &Path| -> Vec<_> {
-            let lists: String =
-                list(process.join("task")).map(|task| read(task.path().join("children"))).collect();
-            lists.split_whitespace().map(|child| Path::new("/proc").join(child)).collect()
-        };
-        let mut processes = children(Path::new("/proc/self"));
+    /// The files that `processes` have open without the VFS: the path, the name of the database, and
+    /// the program.
+    fn find_writers(&mut self, processes: &Processes) -> Vec<(PathBuf, String, Program)> {
         let mut found = Vec::new();
-        while let Some(process) = processes.pop() {
-            processes.extend(children(&process));
-            for descriptor in list(process.join("fd")) {
-                let Some(path) =
-                    fs::read_link(descriptor.path()).ok().filter(|path| path.is_absolute())
-                else {
-                    continue;
-                };
-                let Some(name) = self.name_of(&path) else { continue };
+        for file in processes.files() {
+            let Some(name) = self.name_of(file.path) else { continue };
+            match file.usage() {
+                Use::Quorumlite => self.own_sqlite.note_replicated(name),
                 // A folder may have other files that are open for writing.
-                let is_database = || {
-                    is_kept(&path)
+                Use::Writing { is_locked }
+                    if is_kept(file.path)
                         || self.reported.contains_key(&name)
-                        || Path::new(&format!("{}-wal", path.display())).exists()
-                };
-                if is_foreign(&read(process.join("fdinfo").join(descriptor.file_name())))
-                    && is_database()
+                        || wal_of(file.path).exists() =>
                 {
-                    found.push((path, name, read(process.join("comm")).trim_end().to_owned()));
+                    if is_locked || self.unlocked.contains(&name) {
+                        self.own_sqlite.note_writer(file.program(), name.clone());
+                    }
+                    found.push((file.path.to_owned(), name, file.program()));
                 }
+                _ => {}
             }
         }
         found
     }
+}
+
+fn wal_of(database: &Path) -> PathBuf {
+    OsString::from_iter([database.as_os_str(), "-wal".as_ref()]).into()
+}
+
+fn cannot_replicate(program: &Program, file: &Path) -> String {
+    format!(
+        "the application {} has a SQLite of its own, compiled into it or into one of its modules, so \
+         its writes to {} would fail or be lost. Build it with the system's SQLite, load the \
+         extension `quorumlite` in it, use the HTTP API, or leave that file out of --database. A \
+         program that only reads can run without `quorumlite run`",
+        program.name,
+        file.display()
+    )
 }
 
 fn is_kept(path: &Path) -> bool {
@@ -302,13 +352,4 @@ fn lost_writes(kept: &Path) -> String {
          {WAY_OUT}",
         kept.display()
     )
-}
-
-/// Whether the descriptor that `info` describes is open for reading and writing, and does not
-/// belong to a node (<https://man7.org/linux/man-pages/man5/proc_pid_fdinfo.5.html>).
-fn is_foreign(info: &str) -> bool {
-    let flags = info
-        .lines()
-        .find_map(|line| u32::from_str_radix(line.strip_prefix("flags:")?.trim(), 8).ok());
-    flags.is_some_and(|flags| flags & OFlags::RDWR.bits() != 0) && !info.contains("OFDLCK")
 }

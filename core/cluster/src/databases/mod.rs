@@ -17,7 +17,7 @@ use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::read_lease::ReadLease;
 use quorumlite_pages::proto::Commit;
-use quorumlite_pages::{ChangeEncoder, MAIN, names};
+use quorumlite_pages::{ChangeEncoder, FILES_DATABASE, MAIN, names};
 use quorumlite_system::proto::Receipts;
 use quorumlite_system::{Fence, Key};
 use quorumlite_transport::hex;
@@ -30,7 +30,7 @@ use self::written::WrittenTables;
 use crate::codec;
 use crate::commit::{Committer, Decider};
 use crate::config::Config;
-use crate::files::Files;
+use crate::files::{Files, Folders, Machines};
 use crate::identity::scoped_id;
 use crate::peers::Peers;
 use crate::pending_writes::PendingWrites;
@@ -144,6 +144,7 @@ impl Databases {
             files.runners.complete_later(),
             files.checker.keep_checking(),
             files.disputes.keep_exchanging(),
+            files.permissions.keep_checking(),
             // Closing waits for the sessions, and so also until a scrub has left the files.
             files.scrubber.run(scrub_interval, &self.sessions.tasks),
         );
@@ -164,6 +165,19 @@ impl Databases {
         stopped: impl Fn() -> Option<u32> + Send + Sync + 'static,
     ) {
         sessions::serve(&self.sessions, channel, stopped);
+    }
+
+    /// The node's side of `run --files`.
+    pub fn folders(&self) -> &Folders {
+        &self.files.folders
+    }
+
+    /// Asks the members which of them run the application.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub async fn machines(&self) -> Result<Machines> {
+        self.files.new_places.machines().await
     }
 
     /// Whether the supervisor must end the instance that has `fence`.
@@ -228,7 +242,8 @@ impl Databases {
         }
         let existing_state = || {
             let state = self.replica.store().state(name);
-            if state.exists() { Ok(state) } else { Err(names::unknown(name)) }
+            let is_known = state.exists() && name != FILES_DATABASE;
+            if is_known { Ok(state) } else { Err(names::unknown(name)) }
         };
         self.reads.refresh_files(Consistency::Linearizable, deadline).await?;
         existing_state()?;

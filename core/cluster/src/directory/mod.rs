@@ -16,7 +16,7 @@ use quorumlite_base::host::durable;
 use quorumlite_base::host::folder::Folder;
 use quorumlite_base::host::fork::{self, CloseOnFork, OpenDirectory};
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
-use quorumlite_base::host::{ballast, private, system};
+use quorumlite_base::host::{ballast, exposed, private, system};
 use quorumlite_transport::ClusterId;
 pub use quorumlite_transport::hex;
 
@@ -273,7 +273,7 @@ fn create_durably(path: &Path, make: fn(&Path) -> std::io::Result<()>) -> std::i
 /// The canonical path of a directory, created where it is missing.
 pub fn canonical(path: &Path) -> Result<PathBuf> {
     DataDirectory::create(path)?;
-    system::canonicalize(path).map_err(|e| Error::invalid(format!("{}: {e}", path.display())))
+    exposed::canonicalize_dir(path).map_err(|e| Error::invalid(format!("{}: {e}", path.display())))
 }
 
 fn parse_identity(text: &str) -> Option<StoredIdentity> {

@@ -22,6 +22,7 @@ use quorumlite_sqlite::prepare_plain_file;
 use quorumlite_system::Fence;
 
 use super::context::Context;
+use super::permissions::PermissionSync;
 use crate::commit::{Committer, Decider, check_space, load_receipt};
 use crate::write_lock::{Acquirer, Locks, Ticket, WriteLocks};
 
@@ -34,6 +35,7 @@ pub(crate) struct Adopter {
     acquirer: Arc<Acquirer>,
     decider: Arc<Decider>,
     committer: Arc<Committer>,
+    permissions: Arc<PermissionSync>,
 }
 
 impl Adopter {
@@ -42,6 +44,7 @@ impl Adopter {
         write_locks: &WriteLocks,
         decider: &Arc<Decider>,
         committer: &Arc<Committer>,
+        permissions: &Arc<PermissionSync>,
     ) -> Arc<Adopter> {
         Arc::new(Adopter {
             context: context.clone(),
@@ -49,6 +52,7 @@ impl Adopter {
             acquirer: write_locks.acquirer.clone(),
             decider: decider.clone(),
             committer: committer.clone(),
+            permissions: permissions.clone(),
         })
     }
 
@@ -58,7 +62,7 @@ impl Adopter {
         ticket: &Ticket,
         fence: Option<Fence>,
     ) -> Result<()> {
-        self.commit_changes(ticket, fence, |store, name, send| {
+        self.commit_changes(ticket, fence, Bytes::new(), |store, name, send| {
             store.adoption().save_previous(name);
             store.adoption().accept_change(name);
             send(ChangeEncoder::drop(name, store.state(name))?)
@@ -73,7 +77,8 @@ impl Adopter {
         file: Examined,
         fence: Option<Fence>,
     ) -> Result<()> {
-        self.commit_changes(ticket, fence, move |store, name, send| {
+        let permissions = self.permissions.receipts_for_new(&ticket.name).await?;
+        self.commit_changes(ticket, fence, permissions, move |store, name, send| {
             // A file that replaces a database, even one that was just dropped, must pass SQLite's
             // integrity check.
             let checks = store.state(name).exists() || store.undo().is_reused(name);
@@ -97,7 +102,8 @@ impl Adopter {
         let is_atomic = self.decider.can_rename(&old.name);
         let renamed_from = is_atomic.then(|| Box::new(drop.clone()));
         let old_name = old.name.clone();
-        self.commit_changes(new, fence, move |store, name, send| {
+        let permissions = self.permissions.receipts_for_new(&new.name).await?;
+        self.commit_changes(new, fence, permissions, move |store, name, send| {
             // If two files were swapped, the one that loses its database now is adopted next.
             if let Some(swapped) = store.watcher().new_name_of(name) {
                 store.adoption().complete_renamed(name, &swapped)?;
@@ -123,7 +129,7 @@ impl Adopter {
         })
         .await?;
         if !is_atomic {
-            return self.commit_change(old, fence, drop).await;
+            return self.commit_change(old, fence, &[], drop).await;
         }
         // The entry has also dropped the old name, so the next holder of that lock must see it.
         let index = self.locks.change(&new.name, |lock| lock.required_index());
@@ -149,7 +155,7 @@ impl Adopter {
         self.context.refresh(deadline).await?;
         let ticket = self.acquirer.lock_settled(&load.database, deadline).await?;
         let file = self.context.store.places().dir().join(load.path);
-        self.commit_changes(&ticket, load.fence, move |store, name, send| {
+        self.commit_changes(&ticket, load.fence, Bytes::new(), move |store, name, send| {
             store.adoption().load(name, &file, |path| prepare_plain_file(path, false), send)
         })
         .await?;
@@ -157,27 +163,30 @@ impl Adopter {
     }
 
     /// Runs `work` on a blocking thread, with the name of the database of `ticket` and a function
-    /// that commits a change to it.
+    /// that commits a change to it. The new content comes with the receipts `permissions`.
     async fn commit_changes(
         &self,
         ticket: &Ticket,
         fence: Option<Fence>,
+        permissions: Bytes,
         work: impl FnOnce(&Store, &str, SendChange<'_>) -> Result<()> + Send + 'static,
     ) -> Result<()> {
         let store = self.context.store.clone();
         let name = ticket.name.clone();
         let work = move |send: SendChange<'_>| work(&store, &name, send);
-        with_callback(work, |change| self.commit_change(ticket, fence, change)).await
+        with_callback(work, |change| self.commit_change(ticket, fence, &permissions, change)).await
     }
 
     async fn commit_change(
         &self,
         ticket: &Ticket,
         fence: Option<Fence>,
+        permissions: &[u8],
         change: Change,
     ) -> Result<()> {
         let replaces = !change.is_chunk && change.result().is_independent();
-        let receipts = if replaces { load_receipt() } else { Bytes::new() };
+        let receipts =
+            if replaces { [&load_receipt(), permissions].concat().into() } else { Bytes::new() };
         let commit =
             Commit { change: Some(change), keeps_lock: true, fence, receipts, ..Commit::default() };
         check_space(&self.context.replica, &commit)?;

@@ -14,6 +14,7 @@ use quorumlite_pages::store::Store;
 use tokio::sync::watch;
 
 use super::context::Context;
+use super::permissions::PermissionSync;
 use super::reconcile::Reconciler;
 use super::runners::Runners;
 
@@ -34,6 +35,7 @@ pub(crate) struct Checker {
     context: Context,
     runners: Arc<Runners>,
     reconciler: Arc<Reconciler>,
+    permissions: Arc<PermissionSync>,
     /// Signals that a file was opened or closed, which may leave work to do.
     activity: watch::Sender<()>,
     /// The SQLite files in the places that were not replicated at the last search.
@@ -45,11 +47,13 @@ impl Checker {
         context: &Context,
         runners: &Arc<Runners>,
         reconciler: &Arc<Reconciler>,
+        permissions: &Arc<PermissionSync>,
     ) -> Arc<Checker> {
         Arc::new(Checker {
             context: context.clone(),
             runners: runners.clone(),
             reconciler: reconciler.clone(),
+            permissions: permissions.clone(),
             activity: watch::Sender::default(),
             unreplicated: Mutex::default(),
         })
@@ -69,6 +73,8 @@ impl Checker {
         // Whatever has happened until now is judged by what was running then.
         let has_others = self.runners.all().len() > usize::from(current.is_some());
         self.check_files(if has_others { SETTLE_TIME } else { Duration::ZERO }, true).await?;
+        // The regular check repeats a commit that has failed.
+        _ = self.permissions.check().await;
         if current.is_some() {
             // A commit that another task has begun needs the fence until it ends.
             self.reconciler.await_commits().await;

@@ -5,18 +5,23 @@
 //! ([`adopter`]) or the file restored ([`repair`]), which is also how damage is repaired. The
 //! answer depends on whether the application is running on this machine ([`runners`]).
 //!
+//! [`permissions`] does the same for the modes and owners of the files.
+//!
 //! A **place** is a file, folder or pattern in which the application keeps databases. To **adopt**
 //! a file is to commit its content as a database. [`new_places`] adopts the files with which a
 //! cluster starts. [`disputes`] makes all members refuse a dropped database's name if another file
-//! has taken it, and the [`scrub`] looks for damage in pages that nobody reads.
+//! has taken it, and the [`scrub`] looks for damage in pages that nobody reads. [`folders`] makes
+//! commits wait for the application's other files.
 
 mod adopter;
 mod checks;
 mod context;
 mod disputes;
+mod folders;
 mod new_places;
 mod offers;
 mod opener;
+mod permissions;
 mod reconcile;
 mod repair;
 mod rules;
@@ -31,8 +36,11 @@ use self::adopter::Adopter;
 use self::checks::Checker;
 use self::context::Context;
 use self::disputes::DisputeExchange;
+pub use self::folders::{Barrier, FolderReplicator, Folders};
+pub use self::new_places::Machines;
 use self::new_places::NewPlaces;
 use self::opener::Opener;
+use self::permissions::PermissionSync;
 use self::reconcile::Reconciler;
 use self::repair::Repairer;
 pub(crate) use self::runners::Runners;
@@ -50,9 +58,11 @@ pub(crate) struct Files {
     pub(crate) repairer: Arc<Repairer>,
     pub(crate) disputes: Arc<DisputeExchange>,
     pub(crate) opener: Opener,
+    pub(crate) permissions: Arc<PermissionSync>,
     pub(crate) checker: Arc<Checker>,
     pub(crate) new_places: NewPlaces,
     pub(crate) scrubber: Arc<Scrubber>,
+    pub(crate) folders: Folders,
     context: Context,
 }
 
@@ -68,21 +78,24 @@ impl Files {
         let context = Context::new(replica, reads, config.timeout);
         let may_have_supervisor = config.has_sockets() && !context.store.places().is_empty();
         let runners = Runners::new(may_have_supervisor);
-        let adopter = Adopter::new(&context, write_locks, decider, committer);
+        let permissions = PermissionSync::new(&context, &runners, &write_locks.acquirer, committer);
+        let adopter = Adopter::new(&context, write_locks, decider, committer, &permissions);
         let repairer = Repairer::new(&context);
         let disputes = DisputeExchange::new(&context);
         let acquirer = &write_locks.acquirer;
         let reconciler =
             Reconciler::new(&context, acquirer, &runners, &adopter, &repairer, &disputes);
-        let checker = Checker::new(&context, &runners, &reconciler);
+        let checker = Checker::new(&context, &runners, &reconciler, &permissions);
         Arc::new(Files {
             opener: Opener::new(&context, &runners, &disputes, &reconciler),
             new_places: NewPlaces::new(&context, &runners, &adopter, &checker, config),
             scrubber: Scrubber::new(&context, reads.pool.mount(), &checker),
+            folders: Folders::new(replica),
             runners,
             adopter,
             repairer,
             disputes,
+            permissions,
             checker,
             context,
         })

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -37,10 +37,21 @@ pub(crate) struct NewPlaces {
     offers: Arc<Offers>,
     /// The number of members with which the cluster is meant to start.
     initial_members: usize,
-    /// The user has named this machine as the source.
-    is_chosen: AtomicBool,
+    /// How often the user has named this machine as the source.
+    choices: AtomicU64,
     /// The result of the last comparison.
     obstacle: Mutex<Option<Obstacle>>,
+}
+
+/// The members that can run the application.
+#[derive(Debug, Clone, Default)]
+pub struct Machines {
+    /// The IDs of those that have a place, including this one.
+    pub node_ids: Vec<String>,
+    /// Who has not answered, and so may have one too.
+    pub silent: Vec<String>,
+    /// How often the user has named this machine as the source, since its node started.
+    pub choices: u64,
 }
 
 /// Why the application cannot start here yet.
@@ -76,7 +87,7 @@ impl NewPlaces {
             checker: checker.clone(),
             offers: Arc::default(),
             initial_members: BTreeSet::from_iter(&config.peers).len(),
-            is_chosen: AtomicBool::new(false),
+            choices: AtomicU64::new(0),
             obstacle: Mutex::default(),
         }
     }
@@ -102,6 +113,12 @@ impl NewPlaces {
         Ok(obstacle.map(|obstacle| obstacle.reason))
     }
 
+    pub(crate) async fn machines(&self) -> Result<Machines> {
+        let (answers, silent) = self.ask_members(CompareFilesRequest::default()).await?;
+        let choices = self.choices.load(Ordering::SeqCst);
+        Ok(Machines { node_ids: answers.into_keys().collect(), silent, choices })
+    }
+
     /// Adopts every file of this machine that the cluster does not have, and returns their names.
     pub(crate) async fn adopt_all(&self) -> Result<Vec<String>> {
         self.context.refresh(self.context.deadline()).await?;
@@ -112,7 +129,7 @@ impl NewPlaces {
         for name in &names {
             self.adopter.adopt_new(name).await?;
         }
-        self.is_chosen.store(true, Ordering::SeqCst);
+        self.choices.fetch_add(1, Ordering::SeqCst);
         Ok(names.into_iter().collect())
     }
 
@@ -147,7 +164,7 @@ impl NewPlaces {
             let has_places = |answer: &CompareFilesResponse| {
                 places.iter().all(|key| answer.places.contains(key))
             };
-            if self.is_chosen.load(Ordering::SeqCst) {
+            if self.choices.load(Ordering::SeqCst) > 0 {
                 answers.retain(|_, answer| has_places(answer));
             } else if !silent.is_empty() && highest_standing(&answers) != Standing::Runs {
                 // One of those may have run the application since any that has answered.

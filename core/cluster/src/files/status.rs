@@ -1,5 +1,7 @@
 //! What the status says about the application's files.
 
+use quorumlite_pages::FILES_DATABASE;
+
 use super::Files;
 
 /// A list in the status has at most this many files.
@@ -73,7 +75,8 @@ impl Files {
 
     fn describe_unplaced(&self) -> Option<String> {
         let places = Some(self.context.store.places()).filter(|places| !places.is_empty())?;
-        let name = self.context.store.find(|name| !places.has_place(name))?;
+        let name =
+            self.context.store.find(|name| name != FILES_DATABASE && !places.has_place(name))?;
         Some(format!(
             "the cluster has the database {name:?}, which no --database of this machine covers, so \
              the application cannot find it here. Give all machines the same --database options, \

@@ -106,6 +106,7 @@ impl Reporter {
             kept_files: self.databases.files.kept_files(),
             unreplicated_files: self.databases.files.unreplicated_files(),
             database_warning: self.databases.files.warning(),
+            files_warning: self.databases.files.folders.warning(),
             commit_error: self.databases.committer.last_error(),
             wal_bytes: self.consensus.store().wals().bytes(),
             wal_warning: self.consensus.store().wals().warning(),

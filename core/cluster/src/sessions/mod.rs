@@ -1,15 +1,19 @@
 //! Serves the SQLite connections of all processes on this machine.
 //!
 //! The VFS gives each connection a link to the node, at whose other end is one [`session`]. The
-//! link is a [`local_link`] in the node's own process, and a [`socket`] in any other.
+//! link is a [`local_link`] in the node's own process, and a [`socket`] in any other, which has a
+//! [`scope`]. The processes of other users are `guests`.
 //!
 //! When the node's process ends, the connections bring their unanswered commits to the next owner
 //! ([`takeover`]), which holds new writers back meanwhile ([`grace_period`]). [`instance`] keeps a
 //! lost commit from returning to the application of `quorumlite run`.
 
 mod grace_period;
+#[cfg(target_os = "linux")]
+mod guests;
 mod instance;
 mod local_link;
+mod scope;
 mod session;
 mod socket;
 mod takeover;
@@ -102,6 +106,8 @@ impl Sessions {
         local_link::connect(self, self.reads.pool.mount());
         if has_socket {
             socket::listen(self);
+            #[cfg(target_os = "linux")]
+            guests::listen(self);
         }
     }
 

@@ -9,15 +9,17 @@ use std::sync::atomic::Ordering;
 use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
-use quorumlite_pages::check_name;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{
-    Commit, Condition, Grant, Lock, Open, Opened, PlainFile, Reply, Request, Resume, Supervise,
+    Commit, Condition, Grant, Locate, Lock, Open, Opened, PlainFile, Reply, Request, Resume,
+    Supervise,
 };
 use quorumlite_pages::store::User;
+use quorumlite_pages::{ExclusiveLock, FILES_DATABASE, check_name};
 use quorumlite_sqlite::with_stack;
 use quorumlite_system::proto::Receipts;
 
@@ -25,6 +27,7 @@ use super::Sessions;
 use super::instance::INSTANCE_TIMEOUT;
 use crate::codec;
 use crate::commit::{check_space, commit_timeout, not_confirmed};
+use crate::files::Folders;
 use crate::pending_writes::Found;
 use crate::routing::deadline::deadline;
 use crate::write_lock::{Granted, LockRequest, Outcome, Ticket, conflict};
@@ -45,6 +48,10 @@ pub(super) struct Session {
     /// The outcome of the holder's last chunk, which goes into the log while the connection encodes
     /// the next.
     chunk: Option<Outcome>,
+    /// The receipts for the commit that creates the database, if that did not exist at `Open`.
+    permissions: Bytes,
+    /// The lock of a guest in exclusive locking mode.
+    exclusive: Option<ExclusiveLock>,
     /// What this connection has said to be running on this machine.
     runner: Option<Supervise>,
     /// The thread that uses the connection, if it is in this process.
@@ -62,7 +69,10 @@ impl Session {
                 self.lock = None;
                 return None;
             }
-            Some(Call::Commit(commit)) => self.commit(node, commit, timeout).await.map(with_index),
+            Some(Call::Commit(commit)) => {
+                let commit = self.with_permissions(commit);
+                self.commit(node, commit, timeout).await.map(with_index)
+            }
             Some(Call::IsLockWanted(_)) => {
                 let is_lock_wanted = self.lock.as_ref().is_some_and(Ticket::is_wanted);
                 Ok(Reply { is_lock_wanted, ..Reply::default() })
@@ -147,6 +157,10 @@ impl Session {
                 reply.index = files.adopter.load(load, deadline).await?;
             }
             Call::PlainFile(file) => note_plain_file(node, file).await?,
+            Call::Exclude(is_exclusive) => {
+                reply.is_excluded = self.exclude(node, is_exclusive).await?;
+            }
+            Call::Locate(file) => reply.located = locate(node, file).await?,
             _ => return Err(malformed()),
         }
         Ok(reply)
@@ -160,7 +174,10 @@ impl Session {
     ) -> Result<Option<Opened>> {
         let access = open.access();
         let Open { database, is_damaged, stamp, .. } = open;
-        check_name(&database)?;
+        // Only `run` and `quorumlite files` can name that database: no path in a place leads to it.
+        if database != FILES_DATABASE {
+            check_name(&database)?;
+        }
         let user = node.replica.store().replicas().add_user(&database);
         self.lock = None;
         self.user = Some(user);
@@ -174,7 +191,17 @@ impl Session {
             None => node.files.opener.open(&database, access, deadline).await,
         };
         node.files.checker.note_activity();
+        if let Ok(Some(Opened { id: 0, .. })) = opened {
+            self.permissions = node.files.permissions.receipts_for_new(&database).await?;
+        }
         opened
+    }
+
+    fn with_permissions(&self, mut commit: Commit) -> Commit {
+        if commit.change.as_ref().is_some_and(|change| change.is_creation()) {
+            commit.receipts = [commit.receipts, self.permissions.clone()].concat().into();
+        }
+        commit
     }
 
     /// Answers a request for the lock if that needs no wait.
@@ -315,8 +342,15 @@ impl Session {
             self.lock = Some(ticket);
             return Ok(0);
         }
-        let wait = commit_timeout(&commit, timeout);
         let continues = commit.continues;
+        if !continues
+            && ticket.name != FILES_DATABASE
+            && let Some(barrier) = node.files.folders.barrier(commit.fence)?
+        {
+            ticket.begin_commit();
+            Folders::pass(barrier).await?;
+        }
+        let wait = commit_timeout(&commit, timeout);
         let submit = || {
             let outcome = committer.submit(&ticket, commit, timeout)?;
             if continues {
@@ -337,13 +371,19 @@ impl Session {
     async fn resume(&mut self, node: &Sessions, request: Resume, deadline: Instant) -> Result<u64> {
         let commit = request.commit.as_ref();
         let is_confirmation = commit.is_some_and(Commit::is_confirmation);
-        let resumed = match commit.and_then(|commit| commit.fence) {
+        let fence = commit.and_then(|commit| commit.fence);
+        let effect = if request.sent_after.is_some() { Effect::Unknown } else { Effect::None };
+        let resume = |deadline| async move {
+            let files = node.files.folders.await_files(fence).await;
+            files.map_err(|error| error.with_effect(effect))?;
+            node.takeover.resume(request, &mut self.lock, deadline).await
+        };
+        let resumed = match fence {
             Some(fence) if node.instance.may_be_supervised(fence) => {
                 let deadline = deadline.max(env::now() + INSTANCE_TIMEOUT);
-                let resumed = node.takeover.resume(request, &mut self.lock, deadline);
-                node.instance.commit_or_end(fence, resumed).await
+                node.instance.commit_or_end(fence, resume(deadline)).await
             }
-            _ => node.takeover.resume(request, &mut self.lock, deadline).await,
+            _ => resume(deadline).await,
         };
         if is_confirmation { resumed.map_err(not_confirmed) } else { resumed }
     }
@@ -364,8 +404,24 @@ impl Session {
         node.replica.on_store(move |store| store.wals().rewind_or_pause(&name)).await?
     }
 
+    /// Takes or releases the exclusive lock, and returns whether another connection has it.
+    async fn exclude(&mut self, node: &Sessions, is_exclusive: bool) -> Result<bool> {
+        let name = self.user.as_ref().ok_or_else(malformed)?.name().to_owned();
+        let dir = node.replica.store().places().dir().to_owned();
+        if !is_exclusive {
+            self.exclusive = None;
+            return env::blocking(move || Ok(!ExclusiveLock::is_free(&dir, &name)?)).await;
+        }
+        if self.exclusive.is_none() {
+            let take = move || Ok(ExclusiveLock::try_take(&dir, &name)?);
+            self.exclusive = env::blocking(take).await?;
+        }
+        Ok(self.exclusive.is_none())
+    }
+
     async fn close(&mut self, node: &Sessions) {
         self.lock = None;
+        self.exclusive = None;
         // The next connection of that process may continue the session.
         self.place = None;
         self.lock_deadline = None;
@@ -422,6 +478,13 @@ async fn check_condition(node: &Sessions, condition: &Condition, deadline: Insta
     node.replica.check_majority(deadline)?;
     node.reads.refresh_files(Consistency::Linearizable, deadline).await?;
     system.check_condition(condition).map_err(with_index)
+}
+
+async fn locate(node: &Sessions, file: Locate) -> Result<Option<String>> {
+    let Locate { opened, real } = file;
+    node.replica
+        .on_store(move |store| store.places().discover(opened.as_ref(), real.as_ref()))
+        .await?
 }
 
 /// Tells the store that a connection uses a file that is not replicated.

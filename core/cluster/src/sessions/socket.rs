@@ -15,6 +15,7 @@ use tracing::Instrument;
 
 use super::Sessions;
 use super::grace_period::OpenWrite;
+use super::scope::Scope;
 use super::session::Session;
 use crate::write_lock::Ticket;
 
@@ -33,6 +34,7 @@ pub trait Channel: Send + 'static {
 struct Socket {
     stream: Stream,
     reader: FrameReader,
+    scope: Scope,
 }
 
 /// Listens until the node closes.
@@ -44,7 +46,8 @@ pub(super) fn listen(node: &Arc<Sessions>) {
     let accept = acceptor.run(move |stream| {
         let process = stream.peer_process();
         let stopped = move || process.filter(|process| is_process_stopped(*process));
-        serve(&sessions, Socket { stream, reader: FrameReader::new(MAX_FRAME_BYTES) }, stopped);
+        let reader = FrameReader::new(MAX_FRAME_BYTES);
+        serve(&sessions, Socket { stream, reader, scope: Scope::default() }, stopped);
     });
     let accept = node.stop.clone().run_until_cancelled_owned(accept);
     env::spawn_tracked(&node.tasks, accept.in_current_span());
@@ -118,7 +121,10 @@ async fn find_stopped(
 
 impl Channel for Socket {
     async fn receive(&mut self) -> Option<Request> {
-        self.reader.receive(&self.stream).await.ok()
+        let request = self.reader.receive(&self.stream).await.ok()?;
+        let Err(denial) = self.scope.admit(&request) else { return Some(request) };
+        self.send(Reply { failure: Some((&denial).into()), ..Reply::default() }).await;
+        None
     }
 
     async fn send(&mut self, reply: Reply) {

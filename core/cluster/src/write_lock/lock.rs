@@ -42,6 +42,8 @@ pub(super) struct Holder {
     pub(super) early: u64,
     /// The thread of its connection, if that is in this process.
     pub(super) thread: Option<ThreadId>,
+    /// It waits for the node, and not the other way round.
+    pub(super) is_committing: bool,
 }
 
 pub(super) struct Waiter {

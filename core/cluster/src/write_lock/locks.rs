@@ -144,7 +144,13 @@ impl Locks {
         let Some((ticket, waiter)) = lock.waiters.pop_first() else { return };
         lock.record_progress();
         let early = if waiter.is_early { self.add_early_lock() } else { 0 };
-        lock.holder = Some(Holder { ticket, since: lock.progressed, early, thread: waiter.thread });
+        lock.holder = Some(Holder {
+            ticket,
+            since: lock.progressed,
+            early,
+            thread: waiter.thread,
+            is_committing: false,
+        });
         waiter.granted.notify_one();
     }
 

@@ -130,12 +130,27 @@ impl Ticket {
             lock.record_progress();
             lock.seen_version = version;
         }
+        if lock.holder.is_some_and(|holder| holder.is_committing) {
+            lock.record_progress();
+        }
         Position::WaitsUntil(patience.limit(lock, start))
     }
 
     /// Whether this has the lock. If so, it cannot be revoked any more.
     pub(crate) fn confirm(&self) -> bool {
         self.locks.change(&self.name, |lock| self.confirm_in(lock))
+    }
+
+    /// Says that the holder's commit waits for its files. The other writers on this node then wait
+    /// beyond their busy timeouts, as they do for a commit that is in flight.
+    pub(crate) fn begin_commit(&self) {
+        self.locks.change(&self.name, |lock| {
+            if self.confirm_in(lock)
+                && let Some(holder) = &mut lock.holder
+            {
+                holder.is_committing = true;
+            }
+        });
     }
 
     /// As [`Ticket::confirm`], within [`Locks::change`].

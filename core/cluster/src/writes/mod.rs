@@ -19,12 +19,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
-use quorumlite_base::error::{ConflictCause, Effect, Error, Result};
+use quorumlite_base::error::{ConflictCause, Effect, Error, ErrorCode, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_consensus::transfer_time;
 use quorumlite_sqlite::{Origin, Step};
 use quorumlite_system::proto::{Command, Receipt};
-use quorumlite_system::{Action, CommandResult, Key};
+use quorumlite_system::{Action, CommandResult, Fence, Key};
 
 use self::executor::{Attempt, Executor};
 pub(crate) use self::messages::Identified;
@@ -34,6 +34,7 @@ pub use self::messages::{
 };
 use crate::codec;
 use crate::databases::Databases;
+use crate::files::Folders;
 use crate::peers::Peers;
 use crate::proto::{self, Method};
 use crate::replica::Replica;
@@ -241,6 +242,11 @@ impl Writes {
         unknown: &mut bool,
         deadline: Instant,
     ) -> Result<Vec<CommandResult>> {
+        // The leader may be another machine, which does not know this one's files.
+        let fence = writes.iter().find_map(|write| write.receipt.fence);
+        self.await_files(fence, deadline)
+            .await
+            .map_err(|error| if *unknown { maybe_applied(error.message()) } else { error })?;
         let run_until =
             deadline - (deadline.saturating_duration_since(env::now()) / 10).min(MAX_REPLY_TIME);
         let attempt = Attempt {
@@ -270,6 +276,14 @@ impl Writes {
             }
         }
         boxed(self.forward(database, writes, unknown, attempt, deadline)).await
+    }
+
+    async fn await_files(&self, fence: Option<Fence>, deadline: Instant) -> Result<()> {
+        let Some(barrier) = self.databases.files.folders.barrier(fence)? else { return Ok(()) };
+        let passed = env::timeout_at(deadline, Folders::pass(barrier)).await;
+        let message = "the files that were written before this write are still being replicated: \
+                       try again, or allow more time";
+        passed.map_err(|_| Error::new(ErrorCode::Timeout, message))?
     }
 
     async fn forward(

@@ -58,6 +58,7 @@ pub struct Status {
     pub unreplicated_files: Vec<String>,
     pub wal_bytes: u64,
     pub wal_warning: Option<String>,
+    pub files_warning: Option<String>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -119,6 +120,7 @@ impl From<quorumlite::Status> for Status {
             unreplicated_files: from.unreplicated_files,
             wal_bytes: from.wal_bytes,
             wal_warning: from.wal_warning,
+            files_warning: from.files_warning,
         }
     }
 }

@@ -16,7 +16,8 @@ const MAX_ACCOUNT_BYTES: usize = 16 << 10;
 /// Whether the owner of `link` may write, create or replace `target`, which must be resolved. For
 /// other users than that of this process, only the permission bits count.
 pub(super) fn owner_may_write(link: &Path, target: &Path) -> bool {
-    let Ok(user) = link.symlink_metadata().map(|found| found.uid()) else { return false };
+    let found = link.symlink_metadata().ok().filter(Metadata::is_symlink);
+    let Some(user) = found.map(|found| found.uid()) else { return false };
     // SAFETY: this call has no arguments and cannot fail.
     let own_user = unsafe { libc::geteuid() };
     if user == 0 || user == own_user && process_may_write(target) {

@@ -7,18 +7,22 @@
 //! A file has one name: its own path if that is in a place, and otherwise the path through the
 //! nearest recorded link. A link to something that already has a name is not recorded.
 
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
+#[cfg(unix)]
+use quorumlite_base::host::accounts::is_root;
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::{absolute, system};
 
 #[cfg(unix)]
 use super::link_owner::{owner_may_write, process_may_write};
-use super::{MAX_LINKS, Places, hash, is_reserved, is_valid_name, relative, replace_file, resolve};
+use super::{
+    MAX_LINKS, Places, hash, is_guest, is_reserved, is_valid_name, relative, replace_file, resolve,
+};
 use crate::file::{File, Lock, at};
 
 /// The folder of the data directory with the records. Each has a link's path from the root.
@@ -98,6 +102,11 @@ impl Places {
                 continue;
             }
             let target = resolve(&path);
+            // The node checks the link, and that the guest has arrived at the same file.
+            if is_guest(&self.dir) {
+                path = target;
+                continue;
+            }
             let folder = target.parent().filter(|_| parts.peek().is_none()).unwrap_or(&target);
             if !folder.is_dir() {
                 let advice = format!("mount or create the missing folder {}", folder.display());
@@ -180,8 +189,7 @@ impl Places {
         let is_internal = target.starts_with(&self.dir)
             || target.ancestors().any(is_reserved)
             || !is_valid_name(&target.file_name()?.to_string_lossy());
-        // The owner of any link in a chain can choose where the chain ends.
-        let is_allowed = || links_in(&link).iter().all(|step| owner_may_write(step, &target));
+        let is_allowed = || owners_may_write(&link, &target);
         (!is_cycle && !is_internal && is_allowed()).then_some(target)
     }
 
@@ -242,6 +250,39 @@ fn is_on_network(_target: &Path) -> bool {
     false
 }
 
+/// Root takes a path of its options, which has been resolved to `target`, only through links that
+/// give their owners no further right.
+///
+/// # Errors
+/// `Config` (`CONFIG_PERMISSION`).
+pub(super) fn check_named(path: &Path, target: &Path) -> Result<()> {
+    let path = absolute(path.to_owned());
+    let mut literal = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => _ = literal.pop(),
+            part => literal.push(part),
+        }
+    }
+    if !is_root() || literal == target || owners_may_write(&path, target) {
+        return Ok(());
+    }
+    let message = format!(
+        "{} leads to {} through a symbolic link whose owner may not write there, so root does not \
+         follow it: name the target itself, or give the link to root with `chown -h`",
+        literal.display(),
+        target.display()
+    );
+    Err(Error::new(ErrorCode::ConfigPermission, message))
+}
+
+/// Whether the owner of each link on the way from `path` may write `target`, because any of them can
+/// choose where it ends. If there is none, one was removed after `path` had been resolved.
+fn owners_may_write(path: &Path, target: &Path) -> bool {
+    let links = links_in(path);
+    !links.is_empty() && links.iter().all(|link| owner_may_write(link, target))
+}
+
 /// The links that resolving the absolute `path` passes, in order, each in its resolved folder.
 fn links_in(path: &Path) -> Vec<PathBuf> {
     fn collect(path: &Path, links: &mut Vec<PathBuf>) {
@@ -269,6 +310,11 @@ fn not_followed(link: &Path, advice: &str) -> Error {
 /// The rights of another user are not known on this system, so no link is followed.
 #[cfg(not(unix))]
 fn owner_may_write(_link: &Path, _target: &Path) -> bool {
+    false
+}
+
+#[cfg(not(unix))]
+fn is_root() -> bool {
     false
 }
 

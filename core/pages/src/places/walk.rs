@@ -18,6 +18,11 @@ impl Places {
         names.filter(move |name| listed.insert(name.clone()))
     }
 
+    /// The names of the databases that the node has used, among the first `limit` files.
+    pub fn list_in_use(&self, limit: usize) -> impl Iterator<Item = String> {
+        self.list().take(limit).filter(|name| self.is_in_use(name))
+    }
+
     /// The folders that exist and [may contain](Places::may_contain) a database, and those of
     /// linked files.
     pub fn existing_folders(&self) -> impl Iterator<Item = PathBuf> {

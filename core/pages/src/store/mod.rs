@@ -16,6 +16,7 @@
 //! | [`Wals`] | Checkpoints, and keeps the WALs small |
 //! | [`Replicas`] | Opens the files, applies the log to them, and syncs them |
 //! | [`Undo`], [`KeptFiles`], [`WrittenFiles`] | Remember files that are not replicas |
+//! | [`PermissionKeeper`] | Gives the files their modes and owners |
 //! | `SyncedIndex` | Knows how far the log may be purged |
 //! | `Catalog`, `Entries`, `Status` | What the log says, and whether the store still works |
 //!
@@ -38,6 +39,8 @@ mod history;
 mod kept_files;
 mod listing;
 mod open_files;
+#[cfg_attr(windows, path = "no_permissions.rs")]
+mod permissions;
 mod preview;
 mod replicas;
 mod served;
@@ -54,6 +57,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::exposed;
 
 pub use self::backup::Restoration;
 use self::catalog::Catalog;
@@ -64,6 +68,7 @@ pub use self::entries::{Entry, ReadEntry};
 pub use self::external::{Adoption, Difference, Examined, Finding, Repair, Watcher};
 pub use self::history::CHUNK_RETENTION;
 pub use self::kept_files::{KeptFiles, original_path};
+pub use self::permissions::{PermissionKeeper, Recorded};
 pub use self::replicas::{Found, Replicas};
 use self::served::ServedSnapshots;
 use self::status::Status;
@@ -110,6 +115,7 @@ pub struct Store {
     watcher: Watcher,
     adoption: Adoption,
     repair: Repair,
+    permissions: PermissionKeeper,
 }
 
 impl Store {
@@ -123,6 +129,9 @@ impl Store {
         log: LogIndexes,
         read_entry: ReadEntry,
     ) -> Result<Store> {
+        if !places.is_empty() {
+            exposed::protect(places.dir());
+        }
         let store = Store::assemble(places, log, read_entry)?;
         replicas::remove_staged_files(store.places.dir());
         let synced = store.synced.load(!catalog.is_empty())?.max(log.purged);
@@ -158,6 +167,7 @@ impl Store {
             watcher: Watcher::new(&places, &catalog, &replicas, &undo, &written),
             adoption: Adoption::new(&places, &catalog, &entries, &replicas, &undo, &kept, &written),
             repair: Repair::new(&places, &status, &catalog, &entries, &replicas, &kept, &written),
+            permissions: PermissionKeeper::new(&places),
             places,
             status,
             catalog,
@@ -422,6 +432,11 @@ impl Store {
     /// Rejects what other programs have done to the files, and looks for damage.
     pub fn repair(&self) -> &Repair {
         &self.repair
+    }
+
+    /// The modes and owners of the files and their folders.
+    pub fn permissions(&self) -> &PermissionKeeper {
+        &self.permissions
     }
 
     /// The copies of dropped and replaced databases.

@@ -101,6 +101,9 @@ impl Connection {
         if !mount.is_open() {
             return Err(Error::closed());
         }
+        if database == quorumlite_pages::FILES_DATABASE {
+            return Err(names::unknown(database));
+        }
         let mut flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         flags.set(OpenFlags::SQLITE_OPEN_CREATE, may_create);
         let path = mount.path(database);

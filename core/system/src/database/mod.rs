@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
+use quorumlite_pages::Permissions;
 use quorumlite_pages::proto::Condition;
 use tokio::sync::{Notify, watch};
 
@@ -57,6 +58,7 @@ pub(crate) struct Shared {
     pub key_quota: Mutex<KeyQuota>,
     pub leases: Leases,
     pub tokens: watch::Sender<StoredTokens>,
+    pub permissions: watch::Sender<Permissions>,
     pub feeds: Feeds,
     imported: Mutex<Option<String>>,
     view: Mutex<Option<StoredPatterns>>,
@@ -90,6 +92,7 @@ impl Database {
         let keys = file.load(Table::KeyTotals)?;
         let leases = file.load_named(Table::Locks)?;
         let tokens = file.load_named(Table::Tokens)?;
+        let permissions = file.load_named(Table::Permissions)?;
         let feeds = file.load(Table::Feeds)?;
         let imported = file.load(Table::Imported)?;
         *shared.view.lock() = file.load(Table::View)?;
@@ -99,6 +102,7 @@ impl Database {
         *shared.imported.lock() = imported;
         shared.leases.reset(leases);
         shared.tokens.send_replace(tokens.into_iter().collect());
+        shared.permissions.send_replace(permissions.into_iter().collect());
         shared.feeds.reset(feeds.unwrap_or_default());
         shared.durable.lock().clone_from(&applied);
         self.publish(&applied);
@@ -210,6 +214,11 @@ impl Database {
     /// All device tokens.
     pub fn watch_tokens(&self) -> watch::Receiver<StoredTokens> {
         self.0.tokens.subscribe()
+    }
+
+    /// The modes and owners of the databases' files and folders.
+    pub fn watch_permissions(&self) -> watch::Receiver<Permissions> {
+        self.0.permissions.subscribe()
     }
 
     /// The token of `device`, if that is valid at the log time `now_us`.

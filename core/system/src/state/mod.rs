@@ -7,4 +7,5 @@ pub(crate) mod dedup;
 pub(crate) mod keys;
 pub mod leases;
 pub(crate) mod outboxes;
+pub(crate) mod permissions;
 pub mod tokens;

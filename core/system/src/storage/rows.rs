@@ -27,6 +27,7 @@ pub(crate) enum Table {
     Rejections = b'j',
     Keys = b'k',
     Locks = b'l',
+    Permissions = b'm',
     KeyArrivals = b'n',
     Outboxes = b'o',
     RejectionOrder = b'p',

@@ -7,7 +7,7 @@ use prost::Message;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::Rows;
-use quorumlite_pages::proto::State;
+use quorumlite_pages::proto::{Change, State};
 
 use super::Writer;
 use crate::outcome::{self, CommandResult};
@@ -16,7 +16,7 @@ use crate::proto::{Command, Commits, Receipts};
 use crate::state::applied::Position;
 use crate::state::keys::Key;
 use crate::state::leases::ClaimResult;
-use crate::state::{catalog, keys, tokens};
+use crate::state::{catalog, keys, permissions, tokens};
 
 #[derive(Debug, Clone)]
 pub struct Entry {
@@ -94,8 +94,18 @@ impl Writer {
             catalog::store(rows, &old_name.database, State::default());
             keys::forget(rows, &old_name.database, index);
         }
-        let Receipts { receipts, forgets_keys, drops_database, .. } =
+        let Receipts { receipts, forgets_keys, drops_database, permissions: changed, .. } =
             Receipts::decode(receipts).map_err(|_| unreadable(index))?;
+        for change in changes.iter().flat_map(Change::with_old_name) {
+            if !change.result().exists() {
+                shared
+                    .permissions
+                    .send_modify(|all| permissions::forget(rows, all, &change.database));
+            }
+        }
+        if !changed.is_empty() {
+            shared.permissions.send_modify(|all| permissions::store(rows, all, changed));
+        }
         if forgets_keys {
             keys::forget(rows, &database, index);
         }

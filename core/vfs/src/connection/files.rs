@@ -82,6 +82,8 @@ impl Connection {
 
     /// `spare` has files that are open already, and the epoch in which they were opened.
     fn open_readers(&mut self, opened: &Opened, spare: Option<(Reader, u64)>) -> Result<()> {
+        let mut lent = self.client.take_lent().into_iter();
+        let (lent_memory, lent_checksums) = (lent.next(), lent.next());
         // A link may have been added, changed or removed.
         self.paths = self.mount.places.paths(&self.name);
         let database = FileId::at(self.path()).ok();
@@ -89,22 +91,30 @@ impl Connection {
         if let Some((reader, _)) = spare {
             self.snapshot.use_reader(reader);
         } else if opened.id != 0 {
-            self.snapshot.open_files(self.mount.reader(&self.paths, opened)?)?;
+            let reader = self.mount.reader(&self.paths, opened, lent_checksums.as_ref())?;
+            self.snapshot.open_files(reader)?;
         }
-        let memory = self.mount.memory(opened)?;
+        let memory = self.mount.memory(opened, lent_memory.as_ref())?;
         self.files = Some(OpenFiles { memory, epoch: opened.epoch, database });
         Ok(())
     }
 
     /// Connects to the node unless it is connected, and chooses the database. The files stay open.
     pub(super) fn reattach(&mut self) -> Result<()> {
-        self.attach(Open::default()).map(drop)
+        self.attach(Open::default())?;
+        self.client.take_lent();
+        Ok(())
     }
 
     /// Adds the database and the access to `open`.
     fn attach(&mut self, open: Open) -> Result<Opened> {
         // The request releases it.
         self.lock = Lock::Free;
+        // The process may have dropped its privileges since it has connected.
+        let is_own_socket = self.client.is_connected() && !self.client.is_in_process();
+        if is_own_socket && !self.client.is_guest() && self.mount.is_guest() {
+            self.client.link = None;
+        }
         self.client.connect(|| self.mount.connect())?;
         self.idle.has_left_node = false;
         let open = Open { database: self.name.clone(), access: self.access.into(), ..open };

@@ -3,12 +3,13 @@
 //!
 //! SQLite itself stays in normal mode, because in exclusive mode it would never ask for a snapshot
 //! again. The connection holds an [`ExclusiveLock`] instead, which stops the other writers on this
-//! machine.
+//! machine. A guest cannot open the lock's file, so its session in the node does that for it.
 
 use std::ffi::CStr;
 
 use quorumlite_base::error::Result;
 use quorumlite_pages::ExclusiveLock;
+use quorumlite_pages::proto::request::Call;
 
 use super::Connection;
 
@@ -16,6 +17,8 @@ use super::Connection;
 pub(super) struct LockingMode {
     is_exclusive: bool,
     lock: Option<ExclusiveLock>,
+    /// The session had the lock at the last request.
+    is_held_by_node: bool,
 }
 
 impl Connection {
@@ -32,6 +35,21 @@ impl Connection {
     /// Takes the lock if it is free, or releases it. As in SQLite, a new mode takes effect only at
     /// the next access to the database.
     pub(super) fn apply_locking_mode(&mut self) -> Result<()> {
+        let LockingMode { is_exclusive, is_held_by_node, .. } = self.locking_mode;
+        if !is_held_by_node {
+            match self.apply_own_lock() {
+                Err(_) if self.mount.is_guest() => {}
+                applied => return applied,
+            }
+        }
+        if is_exclusive != is_held_by_node {
+            // A write asks again, and reports a failure.
+            _ = self.is_excluded_by_node();
+        }
+        Ok(())
+    }
+
+    fn apply_own_lock(&mut self) -> Result<()> {
         if !self.locking_mode.is_exclusive {
             self.locking_mode.lock = None;
         } else if self.locking_mode.lock.is_none() && !self.is_speculative {
@@ -46,7 +64,24 @@ impl Connection {
         if self.is_speculative || self.runs_single_writes {
             return Ok(false);
         }
-        self.apply_locking_mode()?;
+        if self.locking_mode.is_held_by_node {
+            return self.is_excluded_by_node();
+        }
+        match self.is_excluded_by_file() {
+            Err(_) if self.mount.is_guest() => self.is_excluded_by_node(),
+            is_excluded => is_excluded,
+        }
+    }
+
+    fn is_excluded_by_node(&mut self) -> Result<bool> {
+        let is_exclusive = self.locking_mode.is_exclusive;
+        let is_excluded = self.call(Call::Exclude(is_exclusive))?.is_excluded;
+        self.locking_mode.is_held_by_node = is_exclusive && !is_excluded;
+        Ok(is_excluded)
+    }
+
+    fn is_excluded_by_file(&mut self) -> Result<bool> {
+        self.apply_own_lock()?;
         if self.locking_mode.is_exclusive {
             return Ok(self.locking_mode.lock.is_none());
         }

@@ -153,7 +153,7 @@ impl Connection {
             access: Access::Write,
             is_speculative: false,
             shows_pending_writes: true,
-            must_exist: is_private,
+            must_exist: is_private && name != quorumlite_pages::FILES_DATABASE,
             runs_single_writes: false,
             interruption: None,
             mount,

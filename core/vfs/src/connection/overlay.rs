@@ -60,7 +60,7 @@ impl Connection {
             self.overlays.known = None;
             return Ok(true);
         };
-        if purpose != Purpose::Read || !self.shows_pending_writes {
+        if purpose != Purpose::Read || !self.shows_pending_writes || self.client.is_guest() {
             return Ok(true);
         }
         let base_version = self.snapshot.state.version;

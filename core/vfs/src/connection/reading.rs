@@ -191,7 +191,10 @@ impl Connection {
                 return Ok(());
             }
             if !is_linearizable && memory.is_fresh() {
-                memory.read_lease.count_read(true);
+                // If only guests read, the lease ends now and then, and the next read renews it.
+                if memory.is_writable() {
+                    memory.read_lease.count_read(true);
+                }
                 return Ok(());
             }
         }

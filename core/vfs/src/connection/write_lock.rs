@@ -69,7 +69,9 @@ impl Connection {
     /// longer can then.
     fn confirm_early_lock(&self) -> bool {
         let Lock::Early(number) = self.lock else { return false };
-        self.files.as_ref().is_some_and(|files| files.memory.take_early_lock(number))
+        // A guest has the node confirm it.
+        let memory = self.files.as_ref().map(|files| &files.memory);
+        memory.is_some_and(|memory| memory.is_writable() && memory.take_early_lock(number))
     }
 
     /// Returns `None` if the busy handler gives up, unless the lock is busy because of an outage.

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use quorumlite_base::error::Result;
-use quorumlite_base::host::durable;
 use quorumlite_base::host::private::{self, Existing};
-use quorumlite_base::host::system;
+use quorumlite_base::host::{files, system};
 
 use super::Replicas;
 use crate::checksum_file::ChecksumFile;
@@ -163,8 +162,8 @@ impl Replicas {
 /// The copy is called `partial` until it is complete and synced.
 fn copy_atomically(from: &Path, partial: &Path, to: &Path) -> io::Result<()> {
     let copy = || {
-        fs::copy(from, partial)?;
-        durable::sync_all(&fs::File::options().write(true).open(partial)?)?;
+        files::copy(from, partial)?;
+        files::sync(partial)?;
         system::rename(partial, to)
     };
     copy().inspect_err(|_| _ = remove(partial))

@@ -120,6 +120,8 @@ pub(crate) struct Status {
     pub wal_bytes: u64,
     #[prost(string, optional, tag = "74753744")]
     pub wal_warning: Option<String>,
+    #[prost(string, optional, tag = "84561073")]
+    pub files_warning: Option<String>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -181,6 +183,7 @@ impl From<quorumlite_base::status::Status> for Status {
             unreplicated_files: from.unreplicated_files,
             wal_bytes: from.wal_bytes,
             wal_warning: from.wal_warning,
+            files_warning: from.files_warning,
         }
     }
 }
@@ -393,6 +396,7 @@ impl From<Status> for quorumlite_base::status::Status {
             unreplicated_files: from.unreplicated_files,
             wal_bytes: from.wal_bytes,
             wal_warning: from.wal_warning,
+            files_warning: from.files_warning,
         }
     }
 }

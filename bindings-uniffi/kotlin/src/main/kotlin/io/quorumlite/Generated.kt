@@ -749,6 +749,11 @@ public data class Status(
      * A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process.
      */
     val walWarning: String?,
+    /**
+     * The problems of `quorumlite run --files` on this machine, one on each line: the files
+     * that are not replicated, that delay commits, or that were set aside.
+     */
+    val filesWarning: String?,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -808,6 +813,7 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     unreplicatedFiles = unreplicatedFiles,
     walBytes = walBytes.toLong(),
     walWarning = walWarning,
+    filesWarning = filesWarning,
 )
 
 /** A member of the cluster. */

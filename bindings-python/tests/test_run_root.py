@@ -1,0 +1,366 @@
+"""`quorumlite run` as root, with an application that drops its privileges."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import socket
+import sqlite3
+import struct
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import quorumlite
+import sites
+from conftest import HANG, find_free_port
+from driver_checks import require
+from machines import HTTP, TOOL, eventually
+from sites import RemoteError, Site
+from skips import require_root
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux serves other users")
+
+USER = 54321
+CREATE = "CREATE TABLE t(v); INSERT INTO t VALUES (1)"
+COUNT = "SELECT count(*) FROM t"
+
+
+@pytest.fixture
+def home() -> Iterator[Path]:
+    """A folder that other users can enter, unlike those of pytest."""
+    require_root()
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        os.chmod(folder, 0o755)
+        yield Path(folder)
+
+
+@pytest.fixture
+def site(home: Path) -> Iterator[Site]:
+    """Its folder `data` belongs to the application's user, and its cache is private."""
+    for site in sites.standalone(home):
+        os.chown(site.data, USER, USER)
+        (home / "cache").mkdir(0o700)
+        yield site
+
+
+@pytest.fixture
+def members(home: Path) -> Iterator[list[Site]]:
+    yield from sites.cluster(home)
+
+
+def become(site: Site, user: int = USER) -> None:
+    site.run(f"os.setgroups([]); os.setgid({user}); os.setuid({user})")
+
+
+def give(path: Path, user: int = USER) -> None:
+    os.chown(path, user, user)
+
+
+def run_once(site: Site, *command: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [*TOOL, "run", *site.flags, "--", *command],
+        cwd=site.folder,
+        env=os.environ | site.variables,
+        umask=0o077,
+        capture_output=True,
+        text=True,
+        timeout=HANG,
+        check=False,
+    )
+
+
+@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+def test_the_user_creates_writes_and_deletes_databases(site: Site, mode: str) -> None:
+    become(site.start())
+    site.sql(f"PRAGMA journal_mode = {mode}; {CREATE}")
+    # This needs a temporary file, and is sent in chunks.
+    site.sql("PRAGMA cache_size = 10; INSERT INTO t VALUES (randomblob(6 << 20))")
+    assert site.sql(f"PRAGMA page_size = 8192; VACUUM; {COUNT}") == [[2]]
+    site.run("os.rename('data/app.db', 'data/new.db')")
+    assert site.sql(f"INSERT INTO t VALUES (3); {COUNT}", "new.db") == [[3]]
+    assert site.tool("shell", site.node, "--database=new.db", "--mode=list", COUNT) == "3\n"
+    site.run("os.remove('data/new.db')")
+    eventually(lambda: "new.db" not in site.tool("databases", site.node))
+    assert "without Quorumlite" not in site.errors()
+
+
+def test_an_existing_file_is_adopted(site: Site) -> None:
+    db = sqlite3.connect(site.data / "app.db")
+    db.executescript(CREATE)
+    db.close()
+    give(site.data / "app.db")
+    become(site.start())
+    assert site.sql(f"INSERT INTO t VALUES (2); {COUNT}") == [[2]]
+
+
+def test_connections_outlive_a_fork_and_a_change_of_the_user(site: Site) -> None:
+    site.start().sql(CREATE)
+    site.run("db = connect(); db.execute('INSERT INTO t VALUES (2)').fetchall()")
+    # An installer does not think of the WAL.
+    give(site.data / "app.db")
+    site.run(f"""
+        if not (child := os.fork()):
+            try:
+                os.setuid({USER})
+                db.execute("INSERT INTO t VALUES (3)")
+            finally:
+                os._exit(0)
+        os.waitpid(child, 0)
+    """)
+    become(site)
+    site.run("db.execute('INSERT INTO t VALUES (4)').fetchall()")
+    assert site.sql("INSERT INTO t VALUES (5); SELECT v FROM t") == [[1], [2], [3], [4], [5]]
+
+
+def test_exclusive_locking_mode(site: Site) -> None:
+    become(site.start())
+    site.sql(CREATE)
+    site.run("db = connect(); db.executescript('PRAGMA locking_mode = EXCLUSIVE; SELECT * FROM t')")
+    with pytest.raises(RemoteError, match="database is locked"):
+        site.run("connect(timeout=0).execute('INSERT INTO t VALUES (2)')")
+    site.run("db.execute('INSERT INTO t VALUES (2)'); db.close()")
+    assert site.sql(f"INSERT INTO t VALUES (3); {COUNT}") == [[3]]
+
+
+def test_a_link_of_the_user_is_followed_only_to_its_own_files(site: Site) -> None:
+    own, private = site.folder / "own", site.folder / "private"
+    own.mkdir()
+    give(own)
+    private.mkdir()
+    become(site.start())
+    site.run(f"os.symlink({str(own)!r}, 'data/own'); os.symlink({str(private)!r}, 'data/private')")
+    site.sql(CREATE, "own/app.db")
+    assert site.sql(f"INSERT INTO t VALUES (uuid7()); {COUNT}", "../own/app.db") == [[2]]
+    assert site.tool("shell", site.node, "--database=own/app.db", "--mode=list", COUNT) == "2\n"
+    with Guest(site) as guest:
+        assert b"is missing" in guest.open("private/app.db")
+    assert list(private.iterdir()) == []
+
+
+def test_a_reader_cannot_commit_and_a_denial_fails_the_health_check(site: Site) -> None:
+    address = f"127.0.0.1:{find_free_port()}"
+    site.flags += ["--health", address]
+
+    def health() -> str:
+        try:
+            with HTTP.open(f"http://{address}/active") as response:
+                return str(response.read().decode())
+        except OSError as error:
+            with error as response:
+                return str(response.read().decode())
+
+    site.start().sql(CREATE)
+    site.sql(CREATE, "secret.db")
+    os.chmod(site.data / "secret.db", 0o600)
+    become(site)
+    assert site.sql(COUNT) == [[1]]
+    with pytest.raises(RemoteError, match="readonly database"):
+        site.sql("INSERT INTO t VALUES (2)")
+    eventually(lambda: health() == "active\n")
+    with pytest.raises(RemoteError, match="unable to open"):
+        site.sql(COUNT, "secret.db")
+    eventually(lambda: f"as user {USER}: {site.data}/secret.db: this user may not" in health())
+    eventually(lambda: "warning: the application cannot use its database" in site.errors())
+
+
+def test_the_user_gets_no_secret_and_can_change_no_hook(site: Site) -> None:
+    listen = f"127.0.0.1:{find_free_port()}"
+    site.variables |= {"QUORUMLITE_LISTEN": listen, "QUORUMLITE_SECRET": "nobody may see this"}
+    become(site.start())
+    site.sql(CREATE)
+    assert "may see" not in site.run("repr(os.environ)")
+    hooks = site.run("os.environ['PYTHONPATH'].split(':')[0]")
+    for path in (hooks, *Path(hooks).glob("*.*"), site.run("os.environ['QUORUMLITE_EXTENSION']")):
+        assert site.run(f"[os.access({str(path)!r}, it) for it in (os.R_OK, os.W_OK)]") == [1, 0]
+    assert not site.run("os.access('data/.quorumlite', os.X_OK)")
+
+
+def test_a_start_script_does_not_give_the_data_directory_away(site: Site) -> None:
+    site.start().sql(CREATE)
+    site.run(f"os.system('chown -R {USER} data; chmod -R a+rwX data')")
+    eventually(lambda: (site.node.stat().st_uid, site.node.stat().st_mode & 0o777) == (0, 0o700))
+    become(site)
+    assert site.sql(f"INSERT INTO t VALUES (2); {COUNT}") == [[2]]
+    site.stop()
+    assert site.start().sql(COUNT) == [[2]]
+
+
+def test_perl_can_require_and_start_programs_after_the_change(site: Site) -> None:
+    require("perl", "sqlite3")
+    extension = site.folder / "cache/quorumlite.so"
+    shutil.copy(Path(quorumlite.__file__).parent / "extension/quorumlite.so", extension)
+    site.variables["QUORUMLITE_EXTENSION"] = str(extension)
+    script = f"""
+        use POSIX; POSIX::setuid({USER}); require DBI;
+        DBI->connect('dbi:SQLite:data/app.db')->do('CREATE TABLE t AS SELECT uuid7()') or die;
+        system('perl', '-e', '1') == 0 or die;
+        exec 'sqlite3', 'data/app.db', 'INSERT INTO t VALUES (uuid7()); {COUNT}'
+    """
+    done = run_once(site, "perl", "-e", script)
+    assert (done.returncode, done.stdout) == (0, "2\n"), done.stderr
+
+
+@pytest.mark.parametrize("trick", ["folder", "link to a folder", "link to a file"])
+def test_root_refuses_what_the_user_has_put_in_the_place_of_its_files(
+    site: Site, trick: str
+) -> None:
+    private = site.folder / "private"
+    private.mkdir()
+    planted = site.node
+    if trick == "folder":
+        planted.mkdir()
+    elif trick == "link to a folder":
+        planted.symlink_to(private)
+    else:
+        site.flags = ["--database", "data/app.db"]
+        planted = site.data / "app.db"
+        planted.symlink_to(private / "app.db")
+    os.chown(planted, USER, USER, follow_symlinks=False)
+    done = run_once(site, "true")
+    assert done.returncode != 0
+    assert "CONFIG_PERMISSION" in done.stderr
+    assert list(private.iterdir()) == []
+
+
+def test_the_commits_of_a_user_reach_the_cluster(members: list[Site]) -> None:
+    give(members[0].data)
+    first, second, third = sites.start(members)
+    become(first)
+    first.sql(CREATE)
+    for count in range(2, 10):
+        second.sql("INSERT INTO t VALUES (0)")
+        assert first.sql(f"INSERT INTO t VALUES (0); {COUNT}") == [[2 * count - 1]]
+    first.kill()
+    eventually(lambda: third.data.stat().st_uid == USER)
+    become(third)
+    assert third.sql(f"INSERT INTO t VALUES (0); {COUNT}") == [[18]]
+    third.sql(CREATE, "new.db")
+
+
+def test_a_transaction_outlives_the_owner_of_the_node(site: Site) -> None:
+    assert run_once(site, "true").returncode == 0
+    with subprocess.Popen([*TOOL, "serve", site.node], stdout=subprocess.PIPE, text=True) as owner:
+        try:
+            assert "is ready" in owner.stdout.readline()
+            become(site.start())
+            site.sql(CREATE)
+            site.run("db = connect(); db.executescript('BEGIN; INSERT INTO t VALUES (2)')")
+        finally:
+            owner.kill()
+    site.run("db.execute('COMMIT')")
+    assert site.sql(COUNT) == [[2]]
+
+
+def field(number: int, value: bytes | int) -> bytes:
+    """Encode a field of a protobuf message: up to 127 bytes, or a number up to 127."""
+    key = number << 3 | (2 if isinstance(value, bytes) else 0)
+    head = bytes([key] if key < 128 else [key & 127 | 128, key >> 7])
+    return head + (bytes([len(value)]) + value if isinstance(value, bytes) else bytes([value]))
+
+
+class Guest(socket.socket):
+    """Sends requests of core/pages/proto/session.proto that the VFS never would."""
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(socket.AF_UNIX)
+        self.settimeout(HANG)
+        found = site.node.stat()
+        self.connect(f"\0quorumlite.guests/{found.st_dev}/{found.st_ino}")
+        self.lent: list[int] = []
+
+    def call(self, request: bytes, *files: int) -> bytes:
+        request = field(1, 127) + request
+        socket.send_fds(self, [struct.pack("<I", len(request)) + request], files)
+        reply, lent, _, _ = socket.recv_fds(self, 4096, 2)
+        self.lent += lent
+        return reply
+
+    def open(self, name: str, proof: Path | None = None, flags: int = os.O_RDWR) -> bytes:
+        files = [os.open(proof, flags)] if proof else []
+        reply = self.call(field(2, field(1, name.encode())), *files)
+        for file in files:
+            os.close(file)
+        return reply
+
+    def __exit__(self, *_: object) -> None:
+        for file in self.lent:
+            os.close(file)
+        self.close()
+
+
+def test_only_a_writable_descriptor_of_the_file_is_a_proof(site: Site) -> None:
+    site.start().sql(CREATE)
+    site.sql(CREATE, "other.db")
+    app, other, main = site.data / "app.db", site.data / "other.db", site.node / "main.db"
+    main.touch()
+    attempts = [("app.db", app, flags) for flags in (os.O_RDONLY, os.O_WRONLY, os.O_PATH | 2)]
+    attempts += [("app.db", None, 0), ("app.db", other, os.O_RDWR), ("main", main, os.O_RDWR)]
+    for attempt in attempts:
+        with Guest(site) as guest:
+            guest.open(*attempt)
+            assert (guest.lent, guest.recv(1)) == ([], b""), attempt
+    with Guest(site) as guest:
+        guest.open("app.db", app)
+        assert len(guest.lent) == 2
+        for file in guest.lent:
+            assert (os.fstat(file).st_uid, os.fstat(file).st_mode & 0o777) == (0, 0o600)
+            with pytest.raises(OSError, match="Bad file descriptor"):
+                os.write(file, b"x")
+
+
+def commit(change: bytes = b"", rest: bytes = b"", database: bytes = b"app.db") -> bytes:
+    return field(1, field(1, database) + change) + rest
+
+
+FORBIDDEN = {
+    "load": field(19, field(1, b"app.db") + field(2, b"/etc/passwd")),
+    "supervise": field(10, field(1, 1)),
+    "compare files": field(17, b""),
+    "adopt files": field(18, b""),
+    "check a condition": field(11, field(1, b"lock")),
+    "claim a file": field(20, field(1, b"/no/such/file") + field(2, 1)),
+    "commit with a condition": field(6, commit(rest=field(3, field(1, b"lock")))),
+    "commit with receipts": field(6, commit(rest=field(4, field(4, 1)))),
+    "drop": field(6, commit(field(4, b""))),
+    "rename": field(6, commit(field(10, field(1, b"other.db")))),
+    "resume another database": field(14, field(1, commit(database=b"other.db"))),
+    "resume a drop": field(14, field(1, commit()) + field(2, field(2, field(4, b"")))),
+}
+
+
+def test_a_guest_can_do_nothing_but_use_its_database(site: Site) -> None:
+    site.start().sql(CREATE)
+    site.sql(CREATE, "other.db")
+    with Guest(site) as guest:
+        assert b"may not" in guest.call(field(4, b"")), "a lock needs a proof"
+    with open(site.data / "app.db", "r+b") as proof:
+        for name, request in FORBIDDEN.items():
+            with Guest(site) as guest:
+                assert b"may not" in guest.call(request), name
+            with Guest(site) as guest:
+                guest.open("app.db", site.data / "app.db")
+                assert b"may not" in guest.call(request, proof.fileno()), name
+    assert site.sql(COUNT) == site.sql(COUNT, "other.db") == [[1]]
+
+
+def test_a_connection_that_root_has_opened_serves_only_its_database(site: Site) -> None:
+    for request in (FORBIDDEN["load"], FORBIDDEN["rename"], field(2, field(1, b"other.db"))):
+        site.start().sql(CREATE.replace("TABLE", "TABLE IF NOT EXISTS"))
+        site.run("import contextlib, select, stat")
+        become(site)
+        frame = struct.pack("<I", len(request)) + request
+        reply = site.run(f"""
+            def is_socket(number):
+                with contextlib.suppress(OSError):
+                    return stat.S_ISSOCK(os.fstat(number).st_mode)
+            [link] = filter(is_socket, range(3, 2048))
+            os.write(link, {frame!r})
+            select.select([link], [], [])
+            os.read(link, 4096)
+        """)
+        assert "this connection may not" in reply
+        site.stop()

@@ -1,0 +1,57 @@
+//! [`Deletions`]: recognizes a **run** of deletions, such as that of `rm -r`.
+
+use std::path::Path;
+
+use quorumlite_pages::store::FILES_TARGET;
+
+use crate::database::seconds;
+use crate::stat;
+
+/// A run has no longer gap than this.
+const MAX_GAP: i64 = seconds(1) / 4;
+/// The user is told how to undo a run of this many.
+const MANY: usize = 100;
+/// Queues and search indexes delete that many all the time.
+const REPORT_INTERVAL: i64 = seconds(3600);
+/// Deleting one large file can take longer than the gap, so this much time always counts.
+const MIN_REMOVAL_TIME: i64 = seconds(5);
+
+/// The times are those of the wall clock.
+#[derive(Default)]
+pub(super) struct Deletions {
+    began: i64,
+    continued: i64,
+    count: usize,
+    reported: i64,
+}
+
+impl Deletions {
+    /// Adds `count` deletions of a batch that has `begun` at that time, and has just ended. `dir` is
+    /// the data directory.
+    pub(super) fn add(&mut self, count: usize, begun: i64, dir: &Path) {
+        if count == 0 {
+            return;
+        }
+        if begun - self.continued > MAX_GAP {
+            self.began = begun;
+            self.count = 0;
+        }
+        self.count += count;
+        self.continued = stat::now();
+        if self.count >= MANY && self.continued - self.reported > REPORT_INTERVAL {
+            self.reported = self.continued;
+            tracing::warn!(
+                target: FILES_TARGET,
+                "many files were deleted on all machines. For an hour, this lists them and says how \
+                 to undo that: quorumlite files {} deleted",
+                dir.display()
+            );
+        }
+    }
+
+    /// When the removal of a folder that has just disappeared may have begun.
+    pub(super) fn start_of_removal(&self) -> i64 {
+        let recently = stat::now() - MIN_REMOVAL_TIME;
+        if self.continued >= recently { self.began.min(recently) } else { recently }
+    }
+}

@@ -1,0 +1,420 @@
+//! Makes one name of the tree equal to what the disk has now.
+
+use std::ffi::OsStr;
+use std::io;
+use std::path::Path;
+use std::time::Instant;
+
+use quorumlite_base::error::{Error, Result};
+
+use super::batch::{Batch, Suspicion};
+use super::root::{Root, lost};
+use super::trail::Finding;
+use crate::content::Content;
+use crate::directory::{Directory, cannot, lacks_resources, out_of_resources};
+use crate::events::Watch;
+use crate::index::key_of;
+use crate::notices::Topic;
+use crate::selection::without_journal_suffix;
+use crate::stat::Stat;
+use crate::tree::{Entry, Id, Kind, MAX_DEPTH, TOP};
+
+/// After this many names, a long scan reads the events and checks whether it should stop.
+const NAMES_BETWEEN_CHECKS: usize = 256;
+
+/// A name that is being examined.
+#[derive(Clone, Copy)]
+struct Name<'a> {
+    parent: &'a Directory,
+    folder: Id,
+    name: &'a OsStr,
+    path: &'a Path,
+}
+
+/// Why a name could not be examined.
+enum Obstacle {
+    /// It has another kind of file by now.
+    Replaced,
+    /// It is left as it is in the tree, and the user is told this reason.
+    Skipped(String),
+    /// The whole batch fails.
+    Failure(Error),
+}
+
+impl From<Error> for Obstacle {
+    fn from(error: Error) -> Obstacle {
+        Obstacle::Failure(error)
+    }
+}
+
+impl From<io::Error> for Obstacle {
+    fn from(error: io::Error) -> Obstacle {
+        if lacks_resources(&error) {
+            return Obstacle::Failure(out_of_resources(error));
+        }
+        Obstacle::Skipped(format!(
+            "it cannot be read ({error}). Let the user of `run` read it, or --exclude it"
+        ))
+    }
+}
+
+impl Batch<'_> {
+    /// Watches and examines all of `root`, which is added to the tree if it is new.
+    pub(super) fn scan_root(&mut self, root: &Root, suspicion: Suspicion) -> Result<()> {
+        let directory = root.directory(self.events)?;
+        let id = match self.replica.root(&root.folder) {
+            Some(entry) => entry.id,
+            None => self.add_entry(TOP, root.folder.key.as_ref(), Kind::Folder),
+        };
+        let scanned = self.watch(&directory, true).and_then(|watch| {
+            self.watched.set_watch(id, watch);
+            self.update_metadata(id, directory.stat);
+            self.scan(&directory, id, watch, suspicion)
+        });
+        scanned.map_err(|obstacle| match obstacle {
+            Obstacle::Failure(error) => error,
+            Obstacle::Replaced => lost(&directory.path),
+            Obstacle::Skipped(reason) => {
+                cannot("replicate", &directory.path)(io::Error::other(reason))
+            }
+        })
+    }
+
+    /// If no watch is left, a new folder is skipped. One that `is_replicated` must not be, because the
+    /// other machines may have a higher limit.
+    fn watch(&self, directory: &Directory, is_replicated: bool) -> Result<Watch, Obstacle> {
+        let reason = "the system allows no more folders to be watched. Raise \
+                      fs.inotify.max_user_watches with sysctl";
+        self.events.watch(directory).map_err(|error| match error.kind() {
+            io::ErrorKind::StorageFull if is_replicated => {
+                cannot("replicate", &directory.path)(io::Error::other(reason)).into()
+            }
+            io::ErrorKind::StorageFull => Obstacle::Skipped(reason.to_owned()),
+            _ => error.into(),
+        })
+    }
+
+    /// Examines all names of a folder. It must have its watch already, so that each change is in the
+    /// listing or has an event.
+    fn scan(
+        &mut self,
+        directory: &Directory,
+        id: Id,
+        watch: Watch,
+        suspicion: Suspicion,
+    ) -> Result<(), Obstacle> {
+        self.events.stop_ignoring(watch, None);
+        self.trail.note_listed(watch);
+        let mut names = directory.list()?;
+        let is_unlisted = |entry: &&Entry| names.binary_search(&entry.name).is_err();
+        let unlisted: Vec<_> = self
+            .replica
+            .tree
+            .children(id)
+            .filter(is_unlisted)
+            .map(|entry| entry.name.clone())
+            .collect();
+        names.extend(unlisted);
+        for name in names {
+            self.examine(directory, id, &name, suspicion)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn examine(
+        &mut self,
+        parent: &Directory,
+        folder: Id,
+        name: &OsStr,
+        suspicion: Suspicion,
+    ) -> Result<()> {
+        self.examined += 1;
+        if self.examined.is_multiple_of(NAMES_BETWEEN_CHECKS) {
+            self.events.count();
+            self.events.check_running()?;
+        }
+        let path = parent.path.join(name);
+        let name = Name { parent, folder, name, path: &path };
+        let slot = || (folder, name.name.to_owned());
+        let skipped_before = if self.watched.skipped.is_empty() {
+            None
+        } else {
+            self.watched.skipped.remove(&slot())
+        };
+
+        let mut skip_reason = None;
+        match self.examine_name(name, suspicion, skipped_before.is_some()) {
+            Ok(()) => {}
+            Err(Obstacle::Replaced) => self.note_empty(name),
+            Err(Obstacle::Skipped(reason)) => skip_reason = Some(reason),
+            Err(Obstacle::Failure(error)) => return Err(error),
+        }
+        if let Some(before) =
+            skipped_before.filter(|before| skip_reason.is_none() || *before != path)
+        {
+            self.replica.notices.remove(Topic::Skipped, &before);
+        }
+        if let Some(reason) = skip_reason {
+            let text = format!("{} is not replicated, because {reason}", path.display());
+            self.replica.notices.set(Topic::Skipped, &path, text);
+            self.watched.skipped.insert(slot(), path);
+        }
+        Ok(())
+    }
+
+    fn examine_name(
+        &mut self,
+        name: Name,
+        suspicion: Suspicion,
+        was_skipped: bool,
+    ) -> Result<(), Obstacle> {
+        let found = name.parent.stat_of(name.name)?;
+        // An excluded entry stays, because the other machines may not exclude it.
+        if self.replica.selection.is_excluded(name.path) {
+            self.ignore(name, found.is_some());
+            if found.is_none() && self.replica.tree.child(name.folder, name.name).is_some() {
+                let text = format!(
+                    "the cluster has {}, but this machine lacks it because of --exclude: give all \
+                     machines the same options",
+                    name.path.display()
+                );
+                self.replica.notices.set(Topic::Excluded, name.path, text);
+            }
+            return Ok(());
+        }
+        let Some((stat, kind)) = found.and_then(|stat| Some((stat, stat.kind?))) else {
+            self.note_empty(name);
+            return Ok(());
+        };
+        if kind == Kind::Folder {
+            return self.examine_folder(name, suspicion, was_skipped);
+        }
+        if let Some(id) = self.unchanged_entry(name, &stat, suspicion) {
+            self.update_metadata(id, stat);
+            return Ok(());
+        }
+        if self.replica.is_database(name.path) {
+            self.leave_to_node(name);
+            return Ok(());
+        }
+        // A machine with a higher limit may have sent it.
+        let limit = self.replica.selection.max_file_bytes;
+        let stored = self.replica.tree.child(name.folder, name.name).map_or(0, |entry| entry.size);
+        if kind == Kind::File && stat.size > limit && stored <= limit {
+            // The other machines may have its beginning, which would look like the whole file.
+            self.note_empty(name);
+            return Err(Obstacle::Skipped(format!(
+                "it has more than {limit} bytes. Raise --max-file-bytes, or --exclude it"
+            )));
+        }
+        self.examine_content(name, kind)
+    }
+
+    /// The entry at `name`, if it has the content of the file `stat`.
+    fn unchanged_entry(&self, name: Name, stat: &Stat, suspicion: Suspicion) -> Option<Id> {
+        let entry = self.replica.tree.child(name.folder, name.name)?;
+        let is_same = self.watched.stat(entry.id).is_none_or(|known| known.is_same_file(stat));
+        let is_recorded = stat.changed < suspicion.0
+            && self.replica.index.current_digest(stat) == Some(entry.digest);
+        let is_unchanged = is_recorded || self.read.contains(&entry.id);
+        (is_same && stat.kind == Some(entry.kind) && is_unchanged).then_some(entry.id)
+    }
+
+    fn ignore(&self, name: Name, exists: bool) {
+        if exists && let Some(watch) = self.watched.watch(name.folder) {
+            self.events.ignore(watch, name.name);
+        }
+    }
+
+    /// Handles a replicated database or its journal. Before it was adopted, it was an ordinary file.
+    fn leave_to_node(&mut self, name: Name) {
+        self.ignore(name, true);
+        for name_there in [name.name, without_journal_suffix(name.name)] {
+            if let Some(id) = self.replica.tree.child(name.folder, name_there).map(|entry| entry.id)
+            {
+                self.replica.tree.detach(id);
+                self.detached.insert(id, None);
+            }
+        }
+    }
+
+    fn examine_content(&mut self, name: Name, kind: Kind) -> Result<(), Obstacle> {
+        let began = Instant::now();
+        let mut content = Content::open(name.parent, name.name, kind)?.ok_or(Obstacle::Replaced)?;
+        let stat = content.stat;
+        let known = self.identify(name, &stat);
+        let id = known.unwrap_or_else(|| self.upload.next_number());
+        let unchanged_bytes = self.upload.store(id, &mut content)??;
+        let digest = content.digest()?;
+
+        self.place(name, id, kind);
+        self.edit(id, |entry| {
+            entry.size = content.size;
+            entry.digest = digest;
+            entry.is_sqlite = content.is_sqlite;
+        });
+        self.read.insert(id);
+        self.update_metadata(id, stat);
+        self.records.push((stat, digest));
+        self.unchanged_bytes += unchanged_bytes;
+        self.watched.costs.record(
+            name.path,
+            unchanged_bytes,
+            began.elapsed(),
+            &self.replica.notices,
+        );
+        self.examine_other_names(id);
+        Ok(())
+    }
+
+    /// The entry that stands for the file `stat`, which has `name` now.
+    fn identify(&self, name: Name, stat: &Stat) -> Option<Id> {
+        let tree = &self.replica.tree;
+        let is_same = |entry: &&Entry| {
+            stat.kind == Some(entry.kind)
+                && self.watched.stat(entry.id).is_none_or(|known| known.is_same_file(stat))
+        };
+        if let Some(entry) = tree.child(name.folder, name.name).filter(is_same) {
+            return Some(entry.id);
+        }
+        // Without a time of birth, only the modification time tells a renamed file from a new one.
+        let is_renamed = |id: &Id| {
+            let known = self.watched.stat(*id).filter(|known| known.is_same_file(stat));
+            known.is_some_and(|known| stat.born != 0 || known.modified == stat.modified)
+                && (stat.links == 1 || !self.is_in_place(*id, stat))
+        };
+        self.watched.with_inode(stat).into_iter().find(is_renamed)
+    }
+
+    /// Whether the name of the entry `id` leads to the file `stat`.
+    fn is_in_place(&self, id: Id, stat: &Stat) -> bool {
+        let find = || {
+            let entry = self.replica.tree.lineage(id)?.pop()?;
+            self.open_if_in_place(entry.parent)?.stat_of(&entry.name).ok()?
+        };
+        find().is_some_and(|found| found.is_same_file(stat))
+    }
+
+    /// A write through one hard link has no event for the others.
+    fn examine_other_names(&mut self, id: Id) {
+        let Some(stat) = self.watched.stat(id).filter(|stat| stat.kind == Some(Kind::File)) else {
+            return;
+        };
+        for other in self.watched.with_inode(stat) {
+            if other != id
+                && !self.read.contains(&other)
+                && !self.detached.contains_key(&other)
+                && let Some(entry) = self.replica.tree.get(other)
+            {
+                self.pending.insert(entry.slot(), Suspicion::ALL);
+            }
+        }
+    }
+
+    fn examine_folder(
+        &mut self,
+        name: Name,
+        suspicion: Suspicion,
+        was_skipped: bool,
+    ) -> Result<(), Obstacle> {
+        let directory = name.parent.folder(name.name)?.ok_or(Obstacle::Replaced)?;
+        let lineage = self.replica.tree.lineage(name.folder).unwrap_or_default();
+        if lineage.len() >= MAX_DEPTH {
+            return Err(Obstacle::Skipped(format!(
+                "it is {MAX_DEPTH} folders deep. Move it, or --exclude it"
+            )));
+        }
+        let present = self
+            .replica
+            .tree
+            .child(name.folder, name.name)
+            .filter(|entry| entry.kind == Kind::Folder);
+        let present = present.map(|entry| entry.id);
+        let watch = self.watch(&directory, present.is_some())?;
+        let known = self.watched.folder(watch);
+        if let Some(id) = known.filter(|id| Some(*id) != present)
+            && (lineage.iter().any(|above| above.id == id) || self.is_in_place(id, &directory.stat))
+        {
+            return Err(Obstacle::Skipped(
+                "the same folder is also at another path. --exclude one".to_owned(),
+            ));
+        }
+
+        let unwatched = present.filter(|id| self.watched.watch(*id).is_none());
+        let id = known.or(unwatched).unwrap_or_else(|| self.upload.next_number());
+        let is_settled = known.is_some() && known == present;
+        self.place(name, id, Kind::Folder);
+        self.watched.set_watch(id, watch);
+        self.update_metadata(id, directory.stat);
+
+        // An event about a folder says nothing about its files. After a move, other ones are excluded.
+        match suspicion {
+            Suspicion::ALL if is_settled && !was_skipped => Ok(()),
+            Suspicion::ALL => self.scan(&directory, id, watch, Suspicion::NONE),
+            _ => self.scan(&directory, id, watch, suspicion),
+        }
+    }
+
+    /// Gives the entry `id` the place `name`. It is added if it is new.
+    fn place(&mut self, name: Name, id: Id, kind: Kind) {
+        if self.replica.tree.child(name.folder, name.name).is_some_and(|entry| entry.id == id) {
+            return;
+        }
+        self.vacate(name, false);
+        let moved = self.replica.tree.get(id).map(|entry| Entry {
+            parent: name.folder,
+            name: name.name.into(),
+            ..entry.clone()
+        });
+        self.replica
+            .tree
+            .insert(moved.unwrap_or_else(|| Entry::new(id, name.folder, name.name, kind)));
+        self.detached.remove(&id);
+        self.changed.insert(id);
+    }
+
+    fn add_entry(&mut self, parent: Id, name: &OsStr, kind: Kind) -> Id {
+        let id = self.upload.next_number();
+        self.replica.tree.insert(Entry::new(id, parent, name, kind));
+        self.changed.insert(id);
+        id
+    }
+
+    fn note_empty(&mut self, name: Name) {
+        self.vacate(name, true);
+    }
+
+    /// Detaches the entry at `name`, if there is one.
+    fn vacate(&mut self, name: Name, stays_empty: bool) {
+        let present = self.replica.tree.child(name.folder, name.name).map(|entry| entry.id);
+        if let Some(watch) = self.watched.watch(name.folder) {
+            let finding = Finding { is_empty: stays_empty, had_entry: present.is_some() };
+            self.trail.note_examined(watch, name.name, finding);
+        }
+        let Some(id) = present else { return };
+        self.detached.insert(id, Some(self.replica.tree.last_path(id)));
+        self.replica.tree.detach(id);
+        self.examine_other_names(id);
+    }
+
+    pub(super) fn update_metadata(&mut self, id: Id, stat: Stat) {
+        let owner = self.replica.owners.name(&stat);
+        self.edit(id, |entry| {
+            entry.mode = stat.replicated_mode();
+            entry.owner = owner;
+            entry.modified = stat.modified;
+        });
+        let previous = self.watched.set_stat(id, stat);
+        if let Some(key) =
+            previous.map(|previous| key_of(&previous)).filter(|key| *key != key_of(&stat))
+        {
+            self.replica.index.remove(key);
+        }
+    }
+
+    fn edit(&mut self, id: Id, edit: impl FnOnce(&mut Entry)) {
+        if self.replica.tree.edit(id, edit) {
+            self.changed.insert(id);
+        }
+    }
+}
