@@ -105,7 +105,9 @@ def count(choices: random.Random) -> None:
     db.execute("UPDATE counter SET value = ?", (first,))
     with open(ROOT / "log", "ab", buffering=0) as log:
         log.truncate(first * 1000)
-        for number in itertools.takewhile(lambda _: not is_stopping.is_set(), itertools.count(first)):
+        for number in itertools.count(first):
+            if is_stopping.is_set():
+                break
             log.write(f"{number:0999}\n".encode())
             (ROOT / "state.new").write_text(str(number + 1))
             (ROOT / "state.new").rename(ROOT / "state")

@@ -77,6 +77,27 @@ os.write(nameless, b"after the link")
     assert not deployment.lines("warning: /")
 
 
+def test_a_write_through_another_name_of_a_file_counts(deployment: Deployment) -> None:
+    active = start(deployment, "--exclude=*.tmp")
+    active.run("""
+        names = ["data/unlinked", "data/excluded.tmp"]
+        files = [open(name, "wb", buffering=0) for name in names]
+        write([])
+        os.link(names[0], "data/linked"); os.unlink(names[0]); os.link(names[1], "data/second")
+        write([])
+        os.rename("data/linked", "data/first")
+    """)
+    until_equal(lambda: sorted(describe(deployment.standbys[0].data)), ["first", "second"])
+    successor = commit_and_die(deployment, "[file.write(b'text') for file in files]")
+    assert [(successor.data / name).read_text() for name in ("first", "second")] == ["text"] * 2
+
+
+def test_the_files_are_in_place_before_the_first_command(deployment: Deployment) -> None:
+    start(deployment, "--before", "test ! -e data/app.db || cp data/upload seen")
+    successor = commit_and_die(deployment, "put('upload', os.urandom(10_000_000))")
+    assert (successor.folder / "seen").read_bytes() == (successor.data / "upload").read_bytes()
+
+
 def test_a_write_of_the_native_api_has_its_files_too(deployment: Deployment) -> None:
     active = start(deployment)
     active.run("import quorumlite; db = quorumlite.open('data/.quorumlite').database('app.db')")
@@ -100,7 +121,8 @@ def test_standbys_follow_names_modes_times_and_links(deployment: Deployment) -> 
         "os.symlink('a/b', 'data/to a folder'); os.symlink('nowhere', 'data/a/dangling')",
         "os.chmod('data/empty', 0o751); os.utime('data/a/b/c/file', ns=(0, -123456789))",
         "put('x', b'x'); put('y', b'y'); put('big', os.urandom(1_000_000))",
-        "os.rename('data/x', 'data/t'); os.rename('data/y', 'data/x'); os.rename('data/t', 'data/y')",
+        "os.rename('data/x', 'data/t'); os.rename('data/y', 'data/x')"
+        "; os.rename('data/t', 'data/y')",
         "os.rename('data/a/b', 'data/b'); os.rename('data/a', 'data/b/c/a')",
         "os.truncate('data/big', 70_000)",
         "os.truncate('data/big', 200_000)",
@@ -208,6 +230,31 @@ def test_a_skipped_file_blocks_no_commit_and_is_named(deployment: Deployment) ->
     assert active.status()["files_warning"] is None
 
 
+def test_an_unreadable_file_blocks_no_commit_and_is_named(single: Member) -> None:
+    single.flags = list(OPTIONS)
+    if os.geteuid() == 0:
+        single.launcher = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]
+    single.start().run("os.close(os.open('data/locked', os.O_CREAT, 0)); write([1])")
+    assert "locked is not replicated, because it cannot be" in single.status()["files_warning"]
+    single.run("os.chmod('data/locked', 0o600); write([2])")
+    assert single.status()["files_warning"] is None
+
+
+def test_the_limit_for_databases_does_not_apply_to_files(single: Member) -> None:
+    single.flags = list(OPTIONS)
+    single.variables["QUORUMLITE_MAX_DATABASE_BYTES"] = "1000000"
+    single.start().run(f"{TOOLS}\nput('video', os.urandom(2_000_000)); write([1])")
+    assert single.status()["space_warning"] is None
+
+
+def test_a_renamed_database_is_not_sent_as_a_file(single: Member) -> None:
+    single.flags = list(OPTIONS)
+    single.start().run("os.mkdir('data/users'); write([1], 'users/ann.db', 5_000_000); write([1])")
+    single.run("os.rename('data/users', 'data/people'); write([2])")
+    single.stop()
+    assert max(path.stat().st_size for path in single.node.glob("databases/*.db*")) < 2_000_000
+
+
 def test_a_large_file_that_keeps_changing_is_named_as_costly(single: Member) -> None:
     single.flags = list(OPTIONS)
     single.start().run(f"{TOOLS}\nput('big.log', bytes(5 << 20))")
@@ -235,7 +282,7 @@ def test_a_database_is_a_file_only_until_it_is_adopted(deployment: Deployment) -
     assert sorted(path.name for path in last.data.glob("[!.]*")) == [
         *("app.db", "app.db-shm", "app.db-wal", "people"),
     ]
-    assert not [line for line in last.lines("set aside") + successor.lines("set aside")]
+    assert not last.lines("set aside") + successor.lines("set aside")
     assert kept(last) == {}
 
 

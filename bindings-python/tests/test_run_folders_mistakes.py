@@ -10,13 +10,12 @@ import urllib.error
 from pathlib import Path
 
 import pytest
-from conftest import find_free_port
+import quorumlite
+from conftest import HANG, find_free_port
 from deployments import Deployment, Member, until_equal
 from disks import small_disk
 from folders import describe, fail_over, kept, until_mirrored
-from machines import HTTP, eventually
-
-import quorumlite
+from machines import HTTP, TOOL, eventually
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
 
@@ -137,6 +136,34 @@ def test_a_missing_folder_deletes_nothing(deployment: Deployment, removal: str, 
     until_mirrored(deployment, "uploads")
 
 
+def test_a_link_that_changes_ends_the_application(deployment: Deployment) -> None:
+    for member in deployment.members:
+        (member.folder / "release").mkdir()
+        (member.folder / "uploads").symlink_to("release")
+    active = start(deployment, key="secret")
+    active.send("os.unlink('uploads'); os.mkdir('uploads'); write([1])")
+    active.until_line("uploads was removed or replaced")
+    active.until_line("because a link has changed")
+    assert deployment.find_active().read() == [0]
+    assert texts(deployment.active) == {"key": "secret"}
+
+
+def test_a_successor_tells_of_a_removal_that_could_not_be_undone(deployment: Deployment) -> None:
+    active = start(deployment, **{f"file{number}": "text" for number in range(100)})
+    active.run("[os.unlink(f'uploads/file{number}') for number in range(100)]; write([1])")
+    fail_over(deployment).until_line("many files were deleted")
+
+
+def test_two_nodes_cannot_share_a_folder(single: Member) -> None:
+    single.flags = list(OPTIONS)
+    put(single, key="secret")
+    single.start()
+    other = single.call("run", "--database", "other.db", "--files", "uploads", "--", "true")
+    assert "another `run` replicates that folder" in other.stderr
+    # An application may lock its own folder.
+    single.run("import fcntl; fcntl.flock(os.open('uploads', 0), fcntl.LOCK_EX | fcntl.LOCK_NB)")
+
+
 def test_a_volume_that_comes_or_goes_deletes_nothing(deployment: Deployment) -> None:
     active = start(deployment)
     volume = active.folder / "uploads/volume"
@@ -150,7 +177,8 @@ def test_a_volume_that_comes_or_goes_deletes_nothing(deployment: Deployment) -> 
         put(active, **{"volume/second": "2"})
         active.write([2])
     eventually(lambda: len(active.lines("a volume was mounted or unmounted")) == 2)
-    assert describe(deployment.find_active().folder / "uploads/volume").keys() == {"first", "second"}
+    successor = deployment.find_active()
+    assert describe(successor.folder / "uploads/volume").keys() == {"first", "second"}
 
 
 def test_other_options_on_one_machine_delete_nothing(deployment: Deployment) -> None:
@@ -234,6 +262,48 @@ def test_a_command_that_runs_once_needs_the_active_machine(deployment: Deploymen
     active.tool(*command)
     until_mirrored(deployment, "uploads")
     assert texts(deployment.standbys[0]) == {"new": ""}
+
+
+def test_a_command_that_runs_once_ends_with_the_instance(deployment: Deployment) -> None:
+    active = start(deployment)
+    command = [*TOOL, "run", *OPTIONS, "--once", "--", "sh", "-c", "echo; exec sleep 600"]
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(command, cwd=active.folder, text=True, **pipes) as job:
+        try:
+            assert job.stdout.readline() == "\n"
+            deployment.move_to(deployment.standbys[0])
+            assert "no longer runs here" in job.communicate(timeout=HANG)[1]
+        finally:
+            job.kill()
+
+
+def test_each_deleted_version_can_be_restored(single: Member) -> None:
+    single.flags = list(OPTIONS)
+    single.start()
+    for text in ("real", "generated again"):
+        put(single, key=text)
+        single.write([1])
+        (single.folder / "uploads/key").unlink()
+        single.write([2])
+    first, _ = json.loads(single.tool("files", "--json", single.node, "deleted"))
+    single.tool("files", single.node, "undelete", "uploads/key", "--to", "last")
+    single.tool("files", single.node, "undelete", "uploads/key", "--since", first["time"])
+    assert (single.folder / "last").read_text() == "generated again"
+    assert texts(single) == {"key": "real"}
+
+
+def test_a_standalone_node_does_not_take_a_volume_that_returns_for_its_own(single: Member) -> None:
+    single.flags = list(OPTIONS)
+    folder = put(single, settings="first")
+    single.start().stop()
+    volume = folder.rename(single.folder / "unmounted")
+    single.start()
+    put(single, settings="second")
+    single.stop()
+    shutil.rmtree(folder)
+    volume.rename(folder)
+    single.start()
+    assert texts(single) == {"settings": "second"}
 
 
 def test_a_standalone_node_accepts_changes_but_no_deletions(single: Member) -> None:

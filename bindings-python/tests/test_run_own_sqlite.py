@@ -29,6 +29,7 @@ def write():
     return db
 """
 STAYS = WRITE + "db = write(); time.sleep(600)"
+ON_UNIX_SOCKET = "import socket; s = socket.socket(socket.AF_UNIX); s.bind('socket'); s.listen()\n"
 # A worker for each request, as in Fossil.
 FORKS = (
     WRITE
@@ -70,6 +71,13 @@ def test_the_command_itself(alone: Machine) -> None:
 def test_a_forking_server_behind_a_start_script(alone: Machine) -> None:
     create(alone)
     check_fails(alone, "sh", "-c", shlex.join([*PLAIN, FORKS]) + "; true")
+
+
+def test_a_server_on_a_unix_socket_after_a_migration(alone: Machine) -> None:
+    create(alone)
+    migration = shlex.join([sys.executable, "-c", WRITE + "db = write(); time.sleep(0.5)"])
+    server = shlex.join([*PLAIN, ON_UNIX_SOCKET + STAYS])
+    check_fails(alone, "sh", "-c", f"{migration}; {server}; true")
 
 
 def test_a_module_that_creates_its_database(alone: Machine) -> None:
@@ -123,6 +131,17 @@ def test_stray_programs_stop_nothing(alone: Machine) -> None:
         outsider.kill()
     assert alone.is_active()
     assert REASON not in alone.output()
+
+
+def test_a_stray_server_beside_a_daemon_on_a_unix_socket_stops_nothing(alone: Machine) -> None:
+    create(alone)
+    stray = shlex.join([*PLAIN, FORKS])
+    daemon = shlex.join([sys.executable, "-c", ON_UNIX_SOCKET + "import time; time.sleep(600)"])
+    alone.spawn("run", "--database", "app.db", "--", "sh", "-c", f"{stray} & {daemon} &")
+    alone.wait_for("for writing without Quorumlite")
+    # That is three times as long as the verdict needs.
+    with pytest.raises(subprocess.TimeoutExpired):
+        alone.process.wait(3)
 
 
 def test_a_command_that_runs_once_may_read(alone: Machine) -> None:

@@ -82,9 +82,23 @@ def test_a_change_on_a_standby_is_undone(members: list[Site]) -> None:
     assert mode(active.data / "app.db") == 0o640
 
 
+def test_a_machine_that_returns_does_not_undo_a_change(members: list[Site]) -> None:
+    first, _, third = sites.start(members)
+    first.run("os.umask(0o022)")
+    first.sql(CREATE)
+    until_modes(third, {"app.db": 0o644})
+    third.stop()
+    first.run("os.chmod('data/app.db', 0o600)")
+    until_modes(members[1], {"app.db": 0o600})
+    third.start()
+    assert [mode(member.data / "app.db") for member in members] == [0o600] * 3
+
+
 def test_a_change_while_it_is_stopped_stays_and_a_restore_brings_it_back(site: Site) -> None:
     site.start().run("os.umask(0o022); os.mkdir('data/a')")
-    site.sql(CREATE, "a/app.db")
+    site.sql(CREATE, "a/new.db")
+    site.run("os.rename('data/a/new.db', 'data/a/app.db')")
+    site.sql("SELECT * FROM t", "a/app.db")
     site.stop()
     (site.data / "a/app.db").chmod(0o640)
     store = site.folder / "store"

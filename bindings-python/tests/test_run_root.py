@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import socket
@@ -58,6 +59,10 @@ def become(site: Site, user: int = USER) -> None:
 
 def give(path: Path, user: int = USER) -> None:
     os.chown(path, user, user)
+
+
+def owner(path: Path) -> int | None:
+    return path.stat().st_uid if path.exists() else None
 
 
 def run_once(site: Site, *command: str) -> subprocess.CompletedProcess[str]:
@@ -142,6 +147,7 @@ def test_a_link_of_the_user_is_followed_only_to_its_own_files(site: Site) -> Non
 
 
 def test_a_reader_cannot_commit_and_a_denial_fails_the_health_check(site: Site) -> None:
+    require("sqlite3")
     address = f"127.0.0.1:{find_free_port()}"
     site.flags += ["--health", address]
 
@@ -157,10 +163,12 @@ def test_a_reader_cannot_commit_and_a_denial_fails_the_health_check(site: Site) 
     site.sql(CREATE, "secret.db")
     os.chmod(site.data / "secret.db", 0o600)
     become(site)
+    site.run("os.system('sqlite3 data/secret.db .tables')")
+    eventually(lambda: "warning: a program cannot use its database" in site.errors())
     assert site.sql(COUNT) == [[1]]
     with pytest.raises(RemoteError, match="readonly database"):
         site.sql("INSERT INTO t VALUES (2)")
-    eventually(lambda: health() == "active\n")
+    assert health() == "active\n"
     with pytest.raises(RemoteError, match="unable to open"):
         site.sql(COUNT, "secret.db")
     eventually(lambda: f"as user {USER}: {site.data}/secret.db: this user may not" in health())
@@ -224,6 +232,86 @@ def test_root_refuses_what_the_user_has_put_in_the_place_of_its_files(
     assert done.returncode != 0
     assert "CONFIG_PERMISSION" in done.stderr
     assert list(private.iterdir()) == []
+
+
+@pytest.mark.parametrize("suffix", ["-shm", "-wal"])
+@pytest.mark.parametrize("exists", [False, True])
+def test_a_file_of_root_is_not_given_away_as_a_journal(
+    site: Site, suffix: str, exists: bool
+) -> None:
+    secret = site.data / "settings"
+    secret.write_text("only for root")
+    secret.chmod(0o600)
+    site.variables["QUORUMLITE_TIMEOUT"] = "1"
+    become(site.start())
+    if exists:
+        with contextlib.closing(sqlite3.connect(site.data / "new.db")) as db:
+            db.executescript(f"PRAGMA journal_mode = WAL; {CREATE}")
+        give(site.data / "new.db")
+    with open(secret) as file:
+        site.run(f"os.rename('data/settings', 'data/new.db{suffix}')")
+        with contextlib.suppress(RemoteError):
+            site.run("connect('new.db', timeout=0).execute('CREATE TABLE u(v)').fetchall()")
+        assert os.fstat(file.fileno()).st_uid == 0
+
+
+def test_a_private_folder_of_root_stays_private_on_other_machines(members: list[Site]) -> None:
+    for member in members:
+        give(member.data)
+        (member.data / "keys/old").mkdir(parents=True)
+        (member.data / "keys/old/key").touch()
+        (member.data / "keys").chmod(0o700)
+    first, second, _ = sites.start(members)
+    become(first)
+    first.run("os.rename('data/keys', 'data/away'); os.mkdir('data/keys')")
+    first.sql(CREATE, "keys/app.db")
+    # The other machines apply the permissions in the order of the names.
+    first.sql(CREATE, "last.db")
+    eventually(lambda: owner(second.data / "last.db") == USER)
+    assert owner(second.data / "keys") == 0
+
+
+def test_a_new_database_can_be_used_at_once_on_another_machine(members: list[Site]) -> None:
+    for member in members:
+        os.chown(member.data, 0, USER)
+        member.data.chmod(0o2775)
+        member.flags += ["--database", "www/site/db/"]
+    (members[0].folder / "www/site/db").mkdir(parents=True)
+    give(members[0].folder / "www/site/db")
+    first, second, _ = sites.start(members)
+    become(first)
+    become(second)
+    for name in ["../www/site/db/app.db", *(f"{number}.db" for number in range(20))]:
+        first.sql(CREATE, name)
+        eventually((second.data / name).exists)
+        assert second.sql(f"INSERT INTO t VALUES (2); {COUNT}", name) == [[2]]
+
+
+def test_the_commits_of_a_user_have_their_files_after_a_takeover(members: list[Site]) -> None:
+    for member in members:
+        give(member.data)
+        member.flags[-1:] = ["one", "--files", "data"]
+        member.spawn()
+
+    def find_active(candidates: list[Site]) -> Site:
+        active = eventually(lambda: [it for it in candidates if "active:" in it.errors()])[0]
+        become(active.wait())
+        return active
+
+    first = find_active(members)
+    first.sql(CREATE)
+    first.run("db = connect(); db.execute('SELECT * FROM t').fetchall()")
+    first.send("""
+        with open("data/upload", "wb") as file:
+            file.write(os.urandom(10_000_000))
+        db.execute("INSERT INTO t VALUES (2)").fetchall()
+    """)
+    first.receive()
+    first.kill()
+    second = find_active([member for member in members if member is not first])
+    assert (second.data / "upload").read_bytes() == (first.data / "upload").read_bytes()
+    assert owner(second.data / "upload") == USER
+    assert second.sql(f"INSERT INTO t VALUES (3); {COUNT}") == [[3]]
 
 
 def test_the_commits_of_a_user_reach_the_cluster(members: list[Site]) -> None:
@@ -322,7 +410,6 @@ FORBIDDEN = {
     "compare files": field(17, b""),
     "adopt files": field(18, b""),
     "check a condition": field(11, field(1, b"lock")),
-    "claim a file": field(20, field(1, b"/no/such/file") + field(2, 1)),
     "commit with a condition": field(6, commit(rest=field(3, field(1, b"lock")))),
     "commit with receipts": field(6, commit(rest=field(4, field(4, 1)))),
     "drop": field(6, commit(field(4, b""))),
@@ -364,3 +451,36 @@ def test_a_connection_that_root_has_opened_serves_only_its_database(site: Site) 
         """)
         assert "this connection may not" in reply
         site.stop()
+
+
+def test_a_connection_that_root_has_opened_cannot_change_permissions(site: Site) -> None:
+    site.start().sql(CREATE, "secret.db")
+    (site.data / "secret.db").chmod(0o600)
+    site.stop()
+    site.start().sql(CREATE)
+    site.run("import contextlib, select, stat, struct")
+    become(site)
+    site.run("""
+        def is_socket(number):
+            with contextlib.suppress(OSError):
+                return stat.S_ISSOCK(os.fstat(number).st_mode)
+        [link] = filter(is_socket, range(3, 2048))
+        def call(request):
+            os.write(link, struct.pack("<I", len(request)) + request)
+            select.select([link], [], [])
+            return os.read(link, 4096).hex()
+    """)
+
+    def call(request: bytes) -> bytes:
+        return bytes.fromhex(site.run(f"call({field(1, 127) + request!r})"))
+
+    call(field(2, field(1, b"app.db")))
+    grant = call(field(4, b""))
+    # The head's ID, version and checksum have a key and eight bytes each.
+    head = grant[grant.index(b"\x09", 8) :]
+    base = b"\x11" + head[10:18] + b"\x19" + head[19:27]
+    permission = field(1, b"secret.db") + field(2, 0o066)
+    call(field(6, commit(base, field(4, field(5, permission)))))
+    site.stop()
+    site.start()
+    assert (site.data / "secret.db").stat().st_mode & 0o777 == 0o600

@@ -2,6 +2,9 @@
 //! node affects the threads, signals and files of its host process.
 
 pub use quorumlite_base::env::runtime::{Runtime, runtime};
+#[cfg(unix)]
+#[doc(hidden)]
+pub use quorumlite_base::host::accounts;
 #[doc(hidden)]
 pub use quorumlite_base::{
     env::{park_until, threads::start as spawn_thread},

@@ -34,7 +34,8 @@ enum Action {
     Undelete {
         /// The file, or a folder with all that was deleted in it.
         path: PathBuf,
-        /// Only what was deleted at this time or later, such as 2027-03-01T12:00:00Z.
+        /// Only what was deleted at this time or later, such as 2027-03-01T12:00:00Z. Of several
+        /// versions, this takes the first instead of the last.
         #[arg(long, value_name = "TIME", value_parser = time)]
         since: Option<Timestamp>,
         /// Write to this path instead. Unlike the default, this also works on a standby.
@@ -76,8 +77,7 @@ fn act(trash: &Trash, args: &FilesArgs, is_source: bool, json: bool) -> Result<(
                      run this on the active machine or in its --before, or give --to",
                 ));
             }
-            let since =
-                since.and_then(|since| SystemTime::try_from(since).ok()).unwrap_or(UNIX_EPOCH);
+            let since = since.map(|since| SystemTime::try_from(since).unwrap_or(UNIX_EPOCH));
             let path = resolve(path);
             let target = to.as_deref().map_or_else(|| path.clone(), resolve);
             let count = trash.restore(&path, &target, since)?;

@@ -12,6 +12,8 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +27,7 @@ use tokio::sync::oneshot;
 use crate::directory::{Directory, path_to};
 use crate::mounts::Mounts;
 use crate::selection::{Selection, is_reserved};
-use crate::stat;
+use crate::stat::{self, Stat};
 
 /// A close is the only event after writes through `mmap`.
 const WATCHED: WatchFlags = WatchFlags::CREATE
@@ -81,6 +83,8 @@ pub(crate) struct Events {
 
 struct Queue {
     mounts: Mounts,
+    /// The user's path, the watch and the state of each root.
+    roots: Vec<(PathBuf, Watch, Stat)>,
     /// They stay here until they are replicated.
     events: VecDeque<Event>,
     /// The number of events that have left the queue.
@@ -104,6 +108,7 @@ impl Events {
             let wake_up = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
             let queue = Queue {
                 mounts: Mounts::open(selection)?,
+                roots: Vec::new(),
                 events: VecDeque::new(),
                 replicated: 0,
                 taken: 0,
@@ -134,6 +139,12 @@ impl Events {
         Ok(inotify::add_watch(&self.inotify, path_to(directory), flags)?)
     }
 
+    /// Makes each commit check that `path` still leads to the `root` that has `watch`. No event says that
+    /// a link or a folder above it has changed, or that it was removed while a process has it open.
+    pub(crate) fn add_root(&self, path: &Path, watch: Watch, root: Stat) {
+        self.queue.lock().roots.push((path.to_owned(), watch, root));
+    }
+
     pub(crate) fn unwatch(&self, watch: Watch) {
         // The kernel has already removed that of a deleted folder.
         _ = inotify::remove_watch(&self.inotify, watch);
@@ -155,10 +166,18 @@ impl Events {
         }
     }
 
+    /// Undoes every [`Events::ignore`].
+    pub(crate) fn stop_ignoring_all(&self) {
+        self.queue.lock().ignored.clear();
+    }
+
     /// What a commit that begins now must wait for, if anything. This does not block.
     pub(crate) fn barrier(&self) -> Result<Option<Barrier>> {
         let mut queue = self.queue.lock();
         self.drain(&mut queue);
+        if let Some(watch) = queue.find_lost_root() {
+            queue.push(watch, OsStr::new(""), Action::Changed);
+        }
         if let Some(error) = &queue.end {
             return Err(error.clone());
         }
@@ -294,6 +313,15 @@ impl Events {
 }
 
 impl Queue {
+    /// The roots are open, so the kernel answers from its cache.
+    fn find_lost_root(&self) -> Option<Watch> {
+        let leads_to = |path: &Path, root: &Stat| {
+            path.metadata()
+                .is_ok_and(|found| (found.dev(), found.ino()) == (root.device, root.inode))
+        };
+        self.roots.iter().find(|(path, _, root)| !leads_to(path, root)).map(|(_, watch, _)| *watch)
+    }
+
     /// Returns the first reason, as an error.
     fn end(&mut self, reason: &str) -> Error {
         // With this code, the commit does not return to an application that is about to be ended.

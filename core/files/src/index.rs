@@ -8,7 +8,7 @@
 //! times of its record but other bytes. So a record from before a restart is **trusted** only if its
 //! file system was synced after it was made.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 
 use quorumlite_base::error::Result;
@@ -28,9 +28,13 @@ const SCHEMA: &str = "
     CREATE TABLE IF NOT EXISTS file(
         inode INTEGER, modified INTEGER, changed INTEGER, size INTEGER, digest BLOB, is_synced INTEGER,
         PRIMARY KEY(inode, modified)) WITHOUT ROWID;
-    -- Has a row if the application of a standalone node has used the folders last. `boot` is null
-    -- once their file systems are synced.
-    CREATE TABLE IF NOT EXISTS source(id INTEGER PRIMARY KEY, boot BLOB);";
+    -- The folders that the application of a standalone node has used last. `boot` is null once their
+    -- file systems are synced.
+    CREATE TABLE IF NOT EXISTS source(folder TEXT, inode INTEGER, born INTEGER, boot BLOB);";
+
+/// The inode and the time of birth of each folder, by its key. They tell a volume from the empty folder
+/// on which it is mounted.
+pub(crate) type Identities<'a> = BTreeMap<&'a str, (u64, i64)>;
 
 /// The inode and the modification time. Unlike a path, they survive a rename. The number of the
 /// device would not survive a reboot.
@@ -141,7 +145,8 @@ impl Index {
     pub(crate) fn note_sync(&mut self) {
         self.unsaved.extend(self.unsynced.drain());
         self.save();
-        _ = self.file.execute("UPDATE source SET boot = NULL", ());
+        // What an earlier boot has left unsynced is lost by now.
+        _ = self.file.execute("UPDATE source SET boot = NULL WHERE boot = ?", [boot::id()]);
     }
 
     /// Writes the changes to the disk, without a sync. After a failure, the next call tries again.
@@ -174,24 +179,32 @@ impl Index {
         transaction.commit()
     }
 
-    /// Records durably whether the application of a standalone node is about to change the folders.
-    pub(crate) fn set_source(&self, is_source: bool) -> Result<()> {
+    /// Records durably which `folders` the application of a standalone node is about to change.
+    pub(crate) fn set_source(&self, folders: &Identities) -> Result<()> {
         let set = || {
             self.file.pragma_update(None, "synchronous", "FULL")?;
-            if is_source {
-                self.file.execute("REPLACE INTO source VALUES (1, ?)", [boot::id()])?;
-            } else {
-                self.file.execute("DELETE FROM source", ())?;
+            let transaction = self.file.unchecked_transaction()?;
+            transaction.execute("DELETE FROM source", ())?;
+            for (key, (inode, born)) in folders {
+                let values = params![key, *inode as i64, born, boot::id()];
+                transaction.execute("INSERT INTO source VALUES (?, ?, ?, ?)", values)?;
             }
+            transaction.commit()?;
             self.file.pragma_update(None, "synchronous", "NORMAL")
         };
         set().map_err(convert)
     }
 
-    /// What [`Index::set_source`] has recorded, unless a power cut may have damaged the files since.
-    pub(crate) fn is_source(&self) -> bool {
-        let sql = "SELECT 1 FROM source WHERE boot IS NULL OR boot = ?";
-        self.file.query_row(sql, [boot::id()], |_| Ok(())).is_ok()
+    /// Whether [`Index::set_source`] has recorded some of `folders`, none of those is another folder now,
+    /// and no power cut may have damaged their files since.
+    pub(crate) fn is_source(&self, folders: &Identities) -> bool {
+        let sql = "SELECT (inode, born) = (?, ?) AND (boot IS NULL OR boot = ?) FROM source WHERE folder = ?";
+        let is_intact = |(key, (inode, born)): (&&str, &(u64, i64))| {
+            let values = params![*inode as i64, born, boot::id(), key];
+            self.file.query_row(sql, values, |row| row.get(0)).ok()
+        };
+        let recorded: Vec<bool> = folders.iter().filter_map(is_intact).collect();
+        !recorded.is_empty() && !recorded.contains(&false)
     }
 }
 
@@ -225,15 +238,19 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let mut index = Index::open(&home.path().canonicalize().unwrap().join("index.db")).unwrap();
         let reboot = "UPDATE source SET boot = x'00' WHERE boot IS NOT NULL";
-        index.set_source(true).unwrap();
+        let folders = Identities::from([("uploads", (7, 100))]);
+        index.set_source(&folders).unwrap();
         index.note_sync();
         index.file.execute(reboot, ()).unwrap();
-        assert!(index.is_source());
+        assert!(index.is_source(&folders));
 
-        index.set_source(true).unwrap();
-        assert!(index.is_source());
+        index.set_source(&folders).unwrap();
+        assert!(index.is_source(&folders));
         index.file.execute(reboot, ()).unwrap();
-        assert!(!index.is_source());
+        assert!(!index.is_source(&folders));
+        // A start that has failed also ends with a sync.
+        index.note_sync();
+        assert!(!index.is_source(&folders));
     }
 
     #[test]

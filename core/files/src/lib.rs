@@ -21,6 +21,7 @@
 #![warn(unreachable_pub)]
 
 mod capture;
+mod claims;
 mod content;
 mod database;
 mod directory;

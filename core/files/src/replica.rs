@@ -1,11 +1,12 @@
 //! [`Replica`]: what one machine knows about the files, whether it is active or a standby.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorumlite::folders::OwnedNode;
 use quorumlite_base::error::Result;
 use quorumlite_base::host::private;
+use quorumlite_pages::{Places, markers};
 
 use crate::database::{Database, State};
 use crate::directory::{Directory, cannot};
@@ -20,6 +21,14 @@ pub(crate) const FOLDER: &str = "files";
 /// The folder in each root that has the files that were set aside.
 pub(crate) const KEPT: &str = ".kept.quorumlite";
 const INDEX: &str = "index.db";
+/// Has the key of each `--files` of the last `run`.
+const OWN_FOLDERS: &str = "folders";
+
+/// The folders that the last `run` on this machine has replicated, for a command beside it.
+pub(crate) fn own_folders(places: &Places) -> Result<Vec<PathBuf>> {
+    let keys = markers::read_list(&places.dir().join(FOLDER).join(OWN_FOLDERS))?;
+    Ok(keys.iter().map(|key| places.path_of(key)).collect())
+}
 
 pub(crate) struct Replica {
     pub(crate) node: OwnedNode,
@@ -41,6 +50,10 @@ impl Replica {
     ) -> Result<Replica> {
         let folder = selection.places.dir().join(FOLDER);
         private::create_dir_all(&folder).map_err(cannot("create", &folder))?;
+        let keys: Vec<_> = selection.folders.iter().map(|folder| folder.key.clone()).collect();
+        if markers::read_list(&folder.join(OWN_FOLDERS))? != keys {
+            markers::write_list(&folder, OWN_FOLDERS, &keys)?;
+        }
         Ok(Replica {
             node,
             selection: selection.into(),

@@ -12,6 +12,7 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_vfs::{Mount, Options};
 use tokio::sync::oneshot;
 
+use crate::claims::Claims;
 use crate::database::Database;
 use crate::events::Events;
 use crate::first_start::Readiness;
@@ -89,6 +90,7 @@ impl Replicator {
         let fault = Arc::default();
         let worker = Worker {
             replica: Replica::open(owned.clone(), selection, notices.clone())?,
+            claims: Claims::default(),
             mount: mount.clone(),
             options,
             node_id: status.node_id,

@@ -6,10 +6,11 @@ use std::path::{Component, Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::absolute;
 use quorumlite_pages::{Places, RESERVED_SUFFIX, resolve};
 
 /// What follows the name of a database in the names of SQLite's other files.
-const JOURNAL_SUFFIXES: [&str; 3] = ["-wal", "-shm", "-journal"];
+pub(crate) const JOURNAL_SUFFIXES: [&str; 3] = ["-wal", "-shm", "-journal"];
 
 const MATCHING: MatchOptions = MatchOptions {
     case_sensitive: true,
@@ -36,6 +37,15 @@ pub(crate) struct Folder {
     pub(crate) key: String,
     /// Absolute, and without links.
     pub(crate) path: PathBuf,
+    /// As the user has named it, but absolute.
+    pub(crate) given: PathBuf,
+}
+
+impl Folder {
+    /// Whether the user's path still leads to the folder. A link on the way may have changed.
+    pub(crate) fn is_still_named(&self) -> bool {
+        self.given == self.path || resolve(&self.given) == self.path
+    }
 }
 
 impl Selection {
@@ -108,7 +118,7 @@ impl Selection {
             let other = other.path.display();
             return Err(invalid(&format!("it overlaps {other}. Name only the outer folder")));
         }
-        self.folders.push(Folder { key, path });
+        self.folders.push(Folder { key, path, given: absolute(given.to_owned()) });
         Ok(())
     }
 

@@ -1,6 +1,5 @@
 //! The deleted files, which stay in the database for an hour so that the user can undo a mistake.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -13,6 +12,7 @@ use rusqlite::Row;
 use crate::database::{Database, ENTRY, convert, read_entry, read_path, seconds};
 use crate::directory::{Directory, cannot};
 use crate::owners::Owners;
+use crate::replica::own_folders;
 use crate::selection::is_reserved;
 use crate::stat;
 use crate::tree::{Entry, Id, Kind, TOP, Tree};
@@ -146,7 +146,7 @@ impl Trash {
         Ok(keys.iter().map(|key| self.mount.places().path_of(key)).collect())
     }
 
-    /// The last version of each path that was deleted at `since` or later, sorted by path.
+    /// All that was deleted at `since` or later, sorted by path and then by time.
     ///
     /// # Errors
     /// Those of a read.
@@ -158,33 +158,43 @@ impl Trash {
              WHERE deleted >= ? AND last_path IS NOT NULL ORDER BY deleted"
         );
         let root = self.mount.places().path_of(".");
-        let mut latest = BTreeMap::new();
+        let mut deleted = Vec::new();
         database.for_each(&sql, [i64::try_from(since).unwrap_or(i64::MAX)], |row| {
             let entry = read_entry(row)?;
             let path = normalize(&root.join(read_path(row, 10)?));
             let nanoseconds: i64 = row.get(11).map_err(convert)?;
             let time = UNIX_EPOCH + Duration::from_nanos(nanoseconds.max(0) as u64);
             let bytes = (entry.kind != Kind::Folder).then_some(entry.size);
-            latest.insert(path.clone(), DeletedFile { path, time, bytes, entry });
+            deleted.push(DeletedFile { path, time, bytes, entry });
             Ok(())
         })?;
-        Ok(latest.into_values().collect())
+        deleted.sort_by(|one, other| one.path.cmp(&other.path));
+        Ok(deleted)
     }
 
-    /// Writes out what was deleted at or below `path`, at `since` or later. It appears at `target`
-    /// instead of `path`. No existing file is changed. Returns the number of files and links.
+    /// Writes out what was deleted at or below `path`. Of several versions, that is the first one that
+    /// was deleted at `since` or later, or without `since` the last. It appears at `target` instead of
+    /// `path`. No existing file is changed. Returns the number of files and links.
     ///
     /// # Errors
     /// Those of a read; `DATABASE_UNAVAILABLE` if a file cannot be written.
-    pub fn restore(&self, path: &Path, target: &Path, since: SystemTime) -> Result<usize> {
+    pub fn restore(&self, path: &Path, target: &Path, since: Option<SystemTime>) -> Result<usize> {
         let Some(database) = &self.database else { return Ok(0) };
         database.begin_read()?;
         let mut owners = Owners::default();
         let mut writer = Writer { database, owners: &mut owners };
         let mut count = 0;
         let mut folders = Vec::new();
-        for DeletedFile { path: original, entry, .. } in self.list(since)? {
+        let own_folders = own_folders(self.mount.places())?;
+        let deleted = self.list(since.unwrap_or(UNIX_EPOCH))?;
+        for versions in deleted.chunk_by(|one, other| one.path == other.path) {
+            let chosen = if since.is_some() { versions.first() } else { versions.last() };
+            let Some(DeletedFile { path: original, entry, .. }) = chosen else { continue };
             let Ok(below) = original.strip_prefix(path) else { continue };
+            // Another machine has supplied the path.
+            if target == path && !own_folders.iter().any(|folder| original.starts_with(folder)) {
+                continue;
+            }
             let place: PathBuf = target.iter().chain(below).collect();
             let Some((parent, name)) = place.parent().zip(place.file_name()) else { continue };
             if below.iter().any(is_reserved) || place.symlink_metadata().is_ok() {
@@ -194,7 +204,7 @@ impl Trash {
             if entry.kind == Kind::Folder {
                 parent.create_folder(name, 0o700).map_err(cannot("create", &place))?;
                 folders.push((place, entry));
-            } else if writer.create(&entry, &parent, name)?.is_some() {
+            } else if writer.create(entry, &parent, name)?.is_some() {
                 count += 1;
             }
         }

@@ -12,10 +12,12 @@ use quorumlite_pages::FILES_DATABASE;
 use quorumlite_vfs::{Mount, Options};
 use tokio::sync::oneshot;
 
-use crate::capture::{Capture, Root};
+use crate::capture::{Capture, Root, warn_of_recent_deletions};
+use crate::claims::Claims;
 use crate::database::Database;
 use crate::events::Events;
 use crate::first_start::{self, Choice, Readiness};
+use crate::index::Identities;
 use crate::mirror::{Mirror, Purpose};
 use crate::replica::Replica;
 use crate::selection::{Folder, Selection};
@@ -43,6 +45,7 @@ pub(crate) enum Request {
 
 pub(crate) struct Worker {
     pub(crate) replica: Replica,
+    pub(crate) claims: Claims,
     pub(crate) mount: Arc<Mount>,
     pub(crate) options: Options,
     pub(crate) node_id: String,
@@ -120,6 +123,7 @@ impl Worker {
 
     fn compare(&mut self, machines: &Machines) -> Result<Readiness> {
         let selection = self.replica.selection.clone();
+        self.claims.renew(&selection)?;
         let replicated = self.replicated_folders()?;
         if let Err(error) = check_covers(&self.mount, &replicated, Some(&selection)) {
             return if self.is_standalone {
@@ -227,6 +231,7 @@ impl Worker {
         if let Some(state) = database.begin_read()?
             && (state.sequence != self.replica.sequence || scans)
         {
+            self.claims.renew(&self.replica.selection)?;
             let mirror = Mirror::new(&mut self.replica, database, purpose, check_running);
             mirror.run(state, scans).inspect_err(|_| self.replica.unload())?;
         }
@@ -239,6 +244,7 @@ impl Worker {
         fence: Option<i64>,
         started: oneshot::Sender<Result<()>>,
     ) {
+        let _end = EndOnDrop(events);
         let roots = match self.put_files_in_place(events) {
             Ok(roots) => roots,
             Err(error) => {
@@ -271,6 +277,7 @@ impl Worker {
         let replicated = database.folders()?;
         check_covers(&self.mount, &replicated, Some(&selection))?;
 
+        self.claims.renew(&selection)?;
         let mut roots = Vec::new();
         for folder in &selection.folders {
             let is_replicated = replicated.contains(&folder.key);
@@ -279,13 +286,31 @@ impl Worker {
             }
         }
         // A standalone node has no other copy, so its disk has the last word on the files that it has.
-        let is_source = self.is_standalone && self.replica.index.is_source();
-        self.replica.index.set_source(is_source)?;
+        let index = &self.replica.index;
+        let is_source = self.is_standalone && index.is_source(&self.claims.identities());
+        index.set_source(&if is_source { self.claims.identities() } else { Identities::new() })?;
         let purpose = if is_source { Purpose::FillGaps } else { Purpose::Takeover };
         self.mirror(&database, true, purpose, &|| events.check_running())?;
-        self.replica.index.set_source(self.is_standalone)?;
+        if self.is_standalone {
+            self.replica.index.set_source(&self.claims.identities())?;
+        }
         self.replica.report_kept();
+        if !self.is_standalone && !replicated.is_empty() {
+            warn_of_recent_deletions(&database, self.mount.dir())?;
+        }
         Ok(roots)
+    }
+}
+
+/// Keeps the commits from waiting for a worker that has panicked.
+struct EndOnDrop<'a>(&'a Events);
+
+impl Drop for EndOnDrop<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0
+                .end("the replication of the files has failed: restart `run`, and report this bug");
+        }
     }
 }
 

@@ -149,7 +149,7 @@ pub struct Request {
     pub timeout_ms: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "2, 3, 4, 5, 6, 7, 8, 16, 9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20, 21, 30, 31"
+        tags = "2, 3, 4, 5, 6, 7, 8, 16, 9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20, 21, 30, 31, 32"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -218,6 +218,9 @@ pub mod request {
         Exclude(bool),
         #[prost(message, tag = "31")]
         Locate(super::Locate),
+        /// From a guest that may not write this database: gives its file and folders the cluster's modes and owners now.
+        #[prost(string, tag = "32")]
+        ApplyPermissions(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -256,6 +259,9 @@ pub struct PlainFile {
     /// It writes to the file, as opposed to opening it.
     #[prost(bool, tag = "2")]
     pub is_written: bool,
+    /// The node sets this to the user of a guest, which may claim only a file of its own.
+    #[prost(uint32, optional, tag = "3")]
+    pub owner: ::core::option::Option<u32>,
 }
 /// From a guest, which cannot record links: asks for the name of a database that may be behind one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -56,6 +56,17 @@ pub(crate) fn link_count(_: &fs::Metadata) -> u64 {
     1
 }
 
+/// The ID of the user to whom a file belongs.
+#[cfg(unix)]
+pub(crate) fn owner(found: &fs::Metadata) -> u32 {
+    std::os::unix::fs::MetadataExt::uid(found)
+}
+
+#[cfg(not(unix))]
+pub(crate) fn owner(_: &fs::Metadata) -> u32 {
+    0
+}
+
 impl File {
     pub(crate) fn open(path: &Path, options: &fs::OpenOptions) -> Result<File> {
         File::open_with(path, || exposed::open(path, options))

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use quorumlite_base::host::disk::Cause;
+use quorumlite_base::host::exposed;
 use quorumlite_base::host::files::sync_foreign_dir;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::checksum_file::ChecksumFile;
 use crate::error::{Error, Result};
 pub(crate) use crate::file::remove;
-use crate::file::{File, Lock, at, link_count};
+use crate::file::{File, Lock, at, link_count, owner};
 use crate::lock_file::{LockFile, OWN_SHARED_BYTE, SHARED_BYTES};
 use crate::page::{MAGIC, Shape, page_checksum};
 use crate::wal::{self, Recovered};
@@ -70,6 +71,7 @@ impl Paths {
                 && let Ok(file) = LockFile::read_only(&path, Some(&database))
                 && file.is_in_place()
                 && file.metadata().is_ok_and(|found| found.is_file() && found.nlink() == 1)
+                && may_be_wal_or_index(&file)
             {
                 _ = file.set_permissions(Some(owner), Some(group), mode);
             }
@@ -123,9 +125,13 @@ impl Files {
         let open = |path: &Path| File::open_beside(path, &database);
         let index = paths.beside("-shm");
         let index = LockFile::open(&index, true, Some(&database), || open(&index))?;
+        check_not_planted(&index, &database)?;
+        let index = WalIndex::for_writer(index)?;
+        let wal = open(&paths.beside("-wal"))?;
+        check_not_planted(&wal, &database)?;
         Ok(Files {
-            index: WalIndex::for_writer(index)?,
-            wal: open(&paths.beside("-wal"))?.into(),
+            index,
+            wal: wal.into(),
             checksums: ChecksumFile(open(&paths.checksums)?.into()),
             database,
         })
@@ -199,6 +205,41 @@ impl Files {
         }
         Ok(())
     }
+}
+
+/// Whether `file` begins as a WAL or its index does, or as one that nobody has written yet.
+fn may_be_wal_or_index(file: &File) -> bool {
+    let Ok(start) = file.read_array(0) else { return false };
+    let is_wal = u32::from_be_bytes(start) & !1 == wal::MAGIC;
+    let is_index = u32::from_ne_bytes(start) == wal::FORMAT_VERSION;
+    is_wal || is_index || start == [0; 4]
+}
+
+/// Whoever may write a folder can give any file there the name of a WAL or its index. Root would then
+/// give that file to the owner of the `database`.
+fn check_not_planted(file: &File, database: &File) -> Result<()> {
+    let has_other_owner =
+        || Ok::<_, Error>(owner(&file.metadata()?) != owner(&database.metadata()?));
+    if may_be_wal_or_index(file) || !exposed::is_exposed(file.path()) || !has_other_owner()? {
+        return Ok(());
+    }
+    let reason = "it is not SQLite's file, and has another owner than the database: move it away";
+    Err(at(file.path())(io::Error::other(reason)))
+}
+
+/// Call this before root's SQLite opens the database at `path`, which gives the WAL and its index
+/// the owner of that file.
+///
+/// # Errors
+/// `Io` if another user's file has the name of one of them.
+pub fn check_wal_not_planted(path: &Path) -> Result<()> {
+    let database = Arc::new(LockFile::read_only(path, None)?);
+    for suffix in ["-wal", "-shm"] {
+        if let Ok(file) = LockFile::read_only(&with_suffix(path, suffix), Some(&database)) {
+            check_not_planted(&file, &database)?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes the files of a deleted database, whose WAL or journal SQLite would apply to a new one.

@@ -49,6 +49,8 @@ mod exclusive_lock;
 mod file;
 mod files;
 #[cfg(target_os = "linux")]
+mod folder_lock;
+#[cfg(target_os = "linux")]
 pub mod guest;
 mod journal_mode;
 mod lock_file;
@@ -74,14 +76,17 @@ pub use comparison::{PAGES_PER_REQUEST, RESPONSE_BYTES};
 pub use delta::{Delta, DeltaEncoder};
 pub use error::{Error, Result};
 pub use exclusive_lock::ExclusiveLock;
-pub use files::{DATABASE_DESCRIPTORS, Paths};
+pub use files::{DATABASE_DESCRIPTORS, Paths, check_wal_not_planted};
+#[cfg(target_os = "linux")]
+pub use folder_lock::FolderLock;
 pub use journal_mode::{may_have_hot_journal, switch_to_wal};
 pub use overlay::{Overlay, SharedOverlay};
 pub use page::{
     EmptyDatabase, MAGIC, Pages, Position, Shape, page_checksum, set_shows_wal, shows_wal,
 };
 pub use places::{
-    FILES_DATABASE, FOLDER, MAIN, Places, RESERVED_SUFFIX, check_name, is_guest, resolve,
+    FILES_DATABASE, FOLDER, MAIN, Places, RESERVED_SUFFIX, check_name, is_guest, is_on_network,
+    resolve,
 };
 pub use progress::{PROGRESS_TARGET, Progress};
 pub use proto::Permissions;

@@ -95,7 +95,11 @@ pub(crate) fn set_disputes(dir: &Path, disputes: &Disputes) -> Result<()> {
     write_list(dir, DISPUTES, &items)
 }
 
-fn read_list(path: &Path) -> Result<Vec<String>> {
+/// The items that [`write_list`] has stored at `path`. A missing file has none.
+///
+/// # Errors
+/// Disk errors.
+pub fn read_list(path: &Path) -> Result<Vec<String>> {
     match std::fs::read_to_string(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         read => {
@@ -104,7 +108,11 @@ fn read_list(path: &Path) -> Result<Vec<String>> {
     }
 }
 
-fn write_list(dir: &Path, file: &str, items: &[String]) -> Result<()> {
+/// Stores `items` as `file` in `dir`, atomically and durably.
+///
+/// # Errors
+/// Disk errors.
+pub fn write_list(dir: &Path, file: &str, items: &[String]) -> Result<()> {
     let path = dir.join(file);
     if !items.is_empty() {
         return replace_file(&path, &(items.join(TERMINATOR) + TERMINATOR));

@@ -26,6 +26,7 @@ use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::{absolute, exposed, system};
 use sha2::{Digest, Sha256};
 
+pub use self::links::is_on_network;
 use crate::file::at;
 use crate::files::{Paths, with_suffix};
 
@@ -339,6 +340,11 @@ impl Places {
         })
     }
 
+    /// The innermost folder of a place that contains `path`.
+    pub(crate) fn folder_of(&self, path: &Path) -> Option<PathBuf> {
+        self.folders().map(|(folder, _)| folder).filter(|folder| path.starts_with(folder)).max()
+    }
+
     /// The folder of a place whose disk has no room for more pages. This does not block.
     pub fn full_folder(&self) -> Option<PathBuf> {
         let is_full = |space: Space| space.free < space.reserve();
@@ -352,9 +358,8 @@ impl Places {
     pub(crate) fn volume_of(&self, name: &str) -> Option<(FileId, u64)> {
         let location = self.locate(name, self.file_of(name)?).ok()?;
         let path = location.file;
-        let folders = self.folders().map(|(folder, _)| folder);
-        let innermost = folders.filter(|folder| path.starts_with(folder)).max();
-        let place = FileId::of_target(&location.linked_folder.or(innermost)?).ok()?;
+        let place = location.linked_folder.or_else(|| self.folder_of(&path))?;
+        let place = FileId::of_target(&place).ok()?;
         let nearest = path.ancestors().skip(1).find_map(|folder| FileId::of_target(folder).ok())?;
         Some((place, nearest.numbers().0))
     }
@@ -363,23 +368,19 @@ impl Places {
     /// from the root, which ends with a slash. There are none behind a link.
     #[cfg(unix)]
     pub(crate) fn folders_above(&self, file: &Path) -> Vec<(String, PathBuf)> {
-        let places = self.folders().map(|(folder, _)| folder);
-        let Some(place) = places.filter(|folder| file.starts_with(folder)).max() else {
-            return Vec::new();
-        };
+        let Some(place) = self.folder_of(file) else { return Vec::new() };
         let folders = file.ancestors().skip(1).take_while(|folder| folder.starts_with(&place));
         let entry = |folder: &Path| Some((relative(&self.root, folder)? + "/", folder.to_owned()));
         folders.filter_map(entry).collect()
     }
 
-    /// Whether `path` is a database in use or belongs to one, is the node's, or is a folder for more.
+    /// Whether `path` is a database in use, belongs to one, or is the node's.
     #[cfg(unix)]
-    pub(crate) fn is_only_for_databases(&self, path: &Path) -> bool {
+    pub(crate) fn is_managed(&self, path: &Path) -> bool {
         let text = path.to_string_lossy();
         let database = text.trim_end_matches("-wal").trim_end_matches("-shm");
         is_reserved(path)
             || self.name_of(database.as_ref()).is_some_and(|name| self.is_in_use(&name))
-            || path.is_dir() && self.may_contain(path)
     }
 
     /// Whether a database in a place can be directly in `folder`, or below it.

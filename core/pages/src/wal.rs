@@ -10,7 +10,7 @@ use crate::file::{File, at};
 use crate::page::{Shape, is_page_size};
 
 /// The lowest bit says whether checksums read their words as big-endian.
-const MAGIC: u32 = 0x377f_0682;
+pub(crate) const MAGIC: u32 = 0x377f_0682;
 /// The version of the WAL and of its index.
 pub(crate) const FORMAT_VERSION: u32 = 3_007_000;
 const HEADER: usize = 32;

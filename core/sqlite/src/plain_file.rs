@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::exposed;
-use quorumlite_pages::{may_have_hot_journal, switch_to_wal};
+use quorumlite_pages::{check_wal_not_planted, may_have_hot_journal, switch_to_wal};
 use rusqlite::{Connection, OpenFlags};
 
 /// How long to wait for another program that has locked the file.
@@ -38,6 +38,9 @@ pub fn prepare_plain_file(path: &Path, checks: bool) -> Result<bool> {
         let reason = "it has an unfinished transaction, which root does not roll back in another \
                       user's folder: read the file once as that user, without Quorumlite";
         return Err(failed(ErrorKind::Unavailable, ErrorCode::DatabaseUnavailable, &reason));
+    }
+    if is_exposed {
+        check_wal_not_planted(path)?;
     }
     let access = if is_exposed {
         OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NOFOLLOW

@@ -1,5 +1,6 @@
-//! Tells `quorumlite run` that a process has been denied its database, so that the health check
-//! fails. That goes through a named pipe, because the node may be just what it cannot reach.
+//! Tells `quorumlite run` that a process has been denied its database, so that the health check can
+//! fail. That goes through a named pipe, because the node may be just what it cannot reach. Each line
+//! has the ID of the process, a space and the reason.
 
 use std::error::Error as _;
 use std::io;
@@ -37,7 +38,8 @@ fn send(pipe: &std::path::Path, line: &str) -> io::Result<()> {
     if !user.is_root() {
         let flags = OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let pipe = rustix::fs::open(pipe, flags, Mode::empty())?;
-        rustix::io::write(pipe, format!("user {}: {line}\n", user.as_raw()).as_bytes())?;
+        let line = format!("{} user {}: {line}\n", std::process::id(), user.as_raw());
+        rustix::io::write(pipe, line.as_bytes())?;
     }
     Ok(())
 }

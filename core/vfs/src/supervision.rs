@@ -127,8 +127,13 @@ impl Mount {
         }
     }
 
+    /// Has the node give the database `name` its mode and its owner, which a new replica lacks at first.
+    pub(crate) fn apply_permissions(&self, name: &str) -> Result<()> {
+        self.call(Call::ApplyPermissions(name.to_owned()), self.options().timeout).map(drop)
+    }
+
     pub(crate) fn report_plain_file(&self, path: &str, is_written: bool) -> Result<()> {
-        let file = PlainFile { path: path.to_owned(), is_written };
+        let file = PlainFile { path: path.to_owned(), is_written, owner: None };
         self.call(Call::PlainFile(file), REPORT_TIMEOUT).map(drop)
     }
 

@@ -374,7 +374,18 @@ fn may_only_read(mount: &Mount, name: &str) -> Result<bool, c_int> {
         return Ok(false);
     }
     let path = mount.places.paths(name).database;
-    match crate::guest::may_write(&path) {
+    let mut may_write = crate::guest::may_write(&path);
+    let is_refused = match &may_write {
+        Ok(may_write) => !may_write,
+        Err(cause) if cause.kind() == ErrorKind::NotFound => {
+            path.parent().is_some_and(|folder| matches!(crate::guest::may_write(folder), Ok(false)))
+        }
+        Err(_) => true,
+    };
+    if is_refused && mount.apply_permissions(name).is_ok() {
+        may_write = crate::guest::may_write(&path);
+    }
+    match may_write {
         Err(cause) if cause.kind() == ErrorKind::PermissionDenied => {
             Err(report(&path, &denied(cause), ffi::SQLITE_CANTOPEN))
         }

@@ -152,7 +152,7 @@ pub fn cache_folder() -> Option<PathBuf> {
 fn create_startup_folder(dir: &Path, extension: &Path) -> Result<(TempDir, PathBuf)> {
     let cache = cache_folder();
     #[cfg(target_os = "linux")]
-    if rustix::process::geteuid().is_root() {
+    if quorumlite::host::accounts::is_root() {
         return public_folder::create(cache, extension);
     }
     let create = |parent: PathBuf| {

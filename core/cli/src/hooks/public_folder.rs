@@ -15,7 +15,7 @@ const SYSTEM_FOLDERS: [&str; 2] = ["/var/cache/quorumlite", "/run/quorumlite"];
 const STICKY: u32 = 0o1000;
 
 /// Creates the folder in the first suitable location. Also returns the path of `extension`, or of a
-/// copy in the folder if other users cannot read the original.
+/// copy in the folder if other users cannot read the original, or can change it.
 ///
 /// # Errors
 /// `Config` (`CONFIG_PERMISSION`) if there is no such location.
@@ -40,7 +40,7 @@ fn create_in(parent: &Path, extension: &Path) -> io::Result<(TempDir, PathBuf)> 
             fs::set_permissions(folder, Permissions::from_mode(0o755))?;
         }
         let found = folder.symlink_metadata()?;
-        if !is_public(&found) || !is_only_roots(&found) {
+        if !found.is_dir() || !is_public(&found) || !is_only_roots(&found) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
     }
@@ -53,7 +53,8 @@ fn create_in(parent: &Path, extension: &Path) -> io::Result<(TempDir, PathBuf)> 
 }
 
 fn publish(extension: &Path, folder: &Path) -> io::Result<PathBuf> {
-    if extension.ancestors().all(|path| path.metadata().is_ok_and(|found| is_public(&found))) {
+    let is_safe = |found: Metadata| is_public(&found) && is_only_roots(&found);
+    if extension.ancestors().all(|path| path.metadata().is_ok_and(is_safe)) {
         return Ok(extension.to_owned());
     }
     if rustix::fs::statvfs(folder)?.f_flag.contains(StatVfsMountFlags::NOEXEC) {
@@ -72,7 +73,8 @@ fn is_public(found: &Metadata) -> bool {
     found.mode() & needed == needed
 }
 
-/// Whether nobody else can replace what root puts in this folder.
+/// Whether nobody else can change this file, or replace what root puts in this folder.
 fn is_only_roots(found: &Metadata) -> bool {
-    found.is_dir() && found.uid() == 0 && (found.mode() & 0o022 == 0 || found.mode() & STICKY != 0)
+    let is_sticky = found.is_dir() && found.mode() & STICKY != 0;
+    found.uid() == 0 && (found.mode() & 0o022 == 0 || is_sticky)
 }

@@ -5,12 +5,11 @@ use std::sync::{Arc, OnceLock, mpsc};
 use quorumlite::pages::{Mount, Options, Places};
 use quorumlite::supervision::Fence;
 use quorumlite::{Error, ErrorCode, Node, Result};
-use quorumlite_files::{Readiness, Replicator, Selection, check_folders};
+use quorumlite_files::{Readiness, Replicator, Selection, check_folders, has_folders};
 use tokio::task::spawn_blocking;
 
 use super::args::{Instances, RunArgs};
 use super::other_files::OtherFiles;
-use super::running_file::RunningFile;
 use super::say;
 use crate::hooks;
 
@@ -70,10 +69,6 @@ impl Folders {
         is_supervised: bool,
         is_member: bool,
     ) -> Result<Option<String>> {
-        let is_beside = !node.is_owner() && RunningFile::is_instance_here(self.mount.dir());
-        if !is_supervised && is_beside {
-            return Ok(None);
-        }
         let Some(selection) = &self.selection else {
             return self.check_none_is_needed(is_supervised).await;
         };
@@ -127,6 +122,11 @@ impl Folders {
     async fn check_folders(&self) -> Result<()> {
         let mount = self.mount.clone();
         spawn_blocking(move || check_folders(&mount)).await.map_err(|_| Error::closed())?
+    }
+
+    /// Whether this node has ever run with `--files`.
+    pub fn were_used(&self) -> bool {
+        has_folders(self.mount.dir())
     }
 
     /// Whether this machine could put the files in place.

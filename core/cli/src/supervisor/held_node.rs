@@ -12,6 +12,7 @@ use super::args::{Instances, RunArgs};
 use super::job::{self, ActiveInstance};
 use super::options::Variables;
 use super::replication::Replication;
+use super::running_file::RunningFile;
 use super::supervisor_file::SupervisorFile;
 use super::{say, summary};
 use crate::failure::{Failure, print_error, unusable};
@@ -84,11 +85,26 @@ impl HeldNode {
                 return Err(error.into());
             }
         };
-        let held = HeldNode { node, is_member, duty, replication };
+        let mut held = HeldNode { node, is_member, duty, replication };
         if matches!(held.duty, Duty::Beside) {
             say("another `run` supervises this database, so this command runs once, here").await;
         }
+        if let Some(fence) = held.fence_for_files().await {
+            held.duty = Duty::Job(Some(fence));
+        }
         Ok(Some(held))
+    }
+
+    /// The files of a command that runs once are replicated only while this machine is active. So it
+    /// gets the fence of the instance here, if there is one.
+    async fn fence_for_files(&self) -> Option<Fence> {
+        let dir = self.replication.dir();
+        let is_outside =
+            self.is_member && self.instances().is_none() && Instance::of(dir).is_none();
+        if !is_outside || !self.replication.folders.were_used() || !RunningFile::is_locked(dir) {
+            return None;
+        }
+        job::find(&self.node, self.replication.timeout()).await.ok()??.fence
     }
 
     /// Takes one step in adopting the databases and the folders with which the cluster starts. Returns
@@ -96,6 +112,16 @@ impl HeldNode {
     pub async fn compare_files(&self) -> Result<Option<String>> {
         if let Some(reason) = self.replication.compare_files().await? {
             return Ok(Some(reason));
+        }
+        let is_in_instance = match self.duty {
+            Duty::Supervise(..) => false,
+            Duty::Job(_) => true,
+            _ if self.is_member => Instance::of(self.replication.dir()).is_some(),
+            _ => RunningFile::is_instance_here(self.replication.dir()),
+        };
+        // The `run` of that instance replicates the files.
+        if is_in_instance && !self.node.is_owner() {
+            return Ok(None);
         }
         let is_supervised = self.instances().is_some();
         self.replication.folders.prepare(&self.node, is_supervised, self.is_member).await

@@ -10,11 +10,12 @@ use futures_util::FutureExt;
 use quorumlite::supervision::{Fence, Instance};
 
 use super::args::RunArgs;
+use super::command_exit::CommandExit;
 use super::held_node::{Duty, HeldNode};
 use super::monitor::{Condition, Monitor};
 use super::probe::Prober;
 use super::process::{ProcessTree, Signals};
-use super::replication::WriterWatch;
+use super::replication::{WriterRules, WriterWatch};
 use super::root::Guard;
 use super::running_file::RunningFile;
 use super::say;
@@ -88,7 +89,8 @@ pub async fn run(
         Ok(environment) => environment,
         Err(error) => return End::Failed { reason: error.to_string(), status: 2 },
     };
-    let guard = match Guard::start(&mut command, dir, &folder) {
+    let exit = CommandExit::default();
+    let guard = match Guard::start(&mut command, dir, &folder, &exit) {
         Ok(guard) => guard,
         Err(error) => {
             _ = fs::remove_dir_all(&folder);
@@ -109,10 +111,13 @@ pub async fn run(
         return end;
     }
     let is_application = is_instance && kind == Kind::Application && !args.once;
-    let is_brief = kind == Kind::Before || held.instances().is_none();
-    // A migration tool with a SQLite of its own must be able to finish a new file.
-    let mut writers =
-        held.replication.watch_writers(kind == Kind::Application, is_brief, is_application).await;
+    let rules = WriterRules {
+        // A migration tool with a SQLite of its own must be able to finish a new file.
+        locks: kind == Kind::Application,
+        is_brief: kind == Kind::Before || held.instances().is_none(),
+        is_service: is_application,
+    };
+    let mut writers = held.replication.watch_writers(rules, exit.clone()).await;
     let folders = &held.replication.folders;
     // A second `run` of a standalone node is no application, whose `run` may have --files.
     let is_first = is_application && (held.is_member || held.node.is_owner());
@@ -131,7 +136,7 @@ pub async fn run(
                 intent.denial = guard.as_ref().map(|guard| guard.denial.clone());
             });
             let running =
-                Running { tree, fence, kind, prober, exited: None, end: None, kill_at: None };
+                Running { tree, fence, kind, prober, exit, exited: None, end: None, kill_at: None };
             running.wait(held, monitor, signals, &mut writers).await
         }
         Some(Err(error)) => {
@@ -200,6 +205,7 @@ struct Running {
     fence: Option<Fence>,
     kind: Kind,
     prober: Option<Prober>,
+    exit: CommandExit,
     /// The command's own status, and when it ended. Its descendants may still run.
     exited: Option<(ExitStatus, Instant)>,
     /// Set once the processes have been told to stop, unless the command had ended by itself.
@@ -224,6 +230,7 @@ impl Running {
                 exited = self.tree.next() => {
                     let Some(status) = exited else { break };
                     self.exited = Some((status, Instant::now()));
+                    self.exit.record();
                     if self.tree.watchdog_has_expired() && self.end.is_none() {
                         let reason = "`run` was suspended or blocked by its disk, and may have \
                                       been replaced";

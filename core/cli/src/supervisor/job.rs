@@ -36,7 +36,8 @@ pub async fn attach(replication: &Replication) -> Result<Option<ActiveInstance>>
     found
 }
 
-async fn find(node: &Node, timeout: Duration) -> Result<Option<ActiveInstance>> {
+/// As [`attach`], for a process that has opened the `node` already.
+pub async fn find(node: &Node, timeout: Duration) -> Result<Option<ActiveInstance>> {
     let status = node.status()?;
     // Without a cluster, no other machine could run the job.
     if status.address.is_none() {

@@ -7,6 +7,7 @@
 
 mod alarms;
 mod args;
+mod command_exit;
 #[cfg_attr(not(target_os = "linux"), path = "no_folders.rs")]
 mod folders;
 #[cfg(feature = "http")]

@@ -33,6 +33,10 @@ impl Folders {
         Ok(None)
     }
 
+    pub fn were_used(&self) -> bool {
+        false
+    }
+
     pub fn can_activate(&self) -> bool {
         true
     }

@@ -6,6 +6,8 @@ use std::process::Command;
 
 use tokio::sync::watch;
 
+use super::command_exit::CommandExit;
+
 pub fn protect(_: &Path) -> quorumlite::Result<()> {
     Ok(())
 }
@@ -15,7 +17,12 @@ pub struct Guard {
 }
 
 impl Guard {
-    pub fn start(_: &mut Command, _: &Path, _: &Path) -> io::Result<Option<Guard>> {
+    pub fn start(
+        _: &mut Command,
+        _: &Path,
+        _: &Path,
+        _: &CommandExit,
+    ) -> io::Result<Option<Guard>> {
         Ok(None)
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! - The program has been seen with the database open for writing, through SQLite.
 //! - It is [the application](Processes::is_application), and still runs a moment later.
-//! - No process of the command has been seen using that database through the VFS.
+//! - No program that still runs has been seen using that database through the VFS.
 //!
 //! A server like Fossil has the file open for only a few milliseconds in each request. So for as long
 //! as a database is in doubt, each opening of its WAL makes the watcher look at once.
@@ -30,8 +30,8 @@ const MAX_WATCHES: usize = 100;
 pub struct OwnSqlite {
     /// Since when each program is known to write to a database without the VFS.
     writers: BTreeMap<(Program, String), Instant>,
-    /// The databases that the command has used through the VFS.
-    replicated: BTreeSet<String>,
+    /// The programs that have used each database through the VFS.
+    replicated: BTreeMap<String, BTreeSet<Program>>,
     inotify: Option<OwnedFd>,
     /// Of the WALs, by the name of the database.
     watches: BTreeMap<String, i32>,
@@ -40,7 +40,7 @@ pub struct OwnSqlite {
 impl OwnSqlite {
     /// Makes [`OwnSqlite::await_opening`] cover the database `name`, which has this `wal`.
     pub fn watch(&mut self, name: &str, wal: &Path) {
-        if self.replicated.contains(name) || self.watches.len() >= MAX_WATCHES {
+        if self.replicated.contains_key(name) || self.watches.len() >= MAX_WATCHES {
             return;
         }
         let flags = CreateFlags::CLOEXEC | CreateFlags::NONBLOCK;
@@ -62,12 +62,12 @@ impl OwnSqlite {
         Some(std::iter::from_fn(|| events.next().ok().map(drop)).count() > 0)
     }
 
-    /// Records that a process of the command uses the database `name` through the VFS.
-    pub fn note_replicated(&mut self, name: String) {
+    /// Records that `program` uses the database `name` through the VFS.
+    pub fn note_replicated(&mut self, program: Program, name: String) {
         if let Some((inotify, watch)) = self.inotify.as_ref().zip(self.watches.remove(&name)) {
             _ = inotify::remove_watch(inotify, watch);
         }
-        self.replicated.insert(name);
+        self.replicated.entry(name).or_default().insert(program);
     }
 
     /// Records that the SQLite of `program` has the database `name` open for writing.
@@ -77,8 +77,13 @@ impl OwnSqlite {
 
     /// The application and the name of the database, if it has a SQLite of its own for that.
     pub fn verdict(&mut self, processes: &Processes) -> Option<(Program, String)> {
+        // A migration that has ended says nothing about the server that follows it.
+        self.replicated.retain(|_, programs| {
+            programs.retain(|program| processes.is_running(program));
+            !programs.is_empty()
+        });
         self.writers.retain(|(program, name), _| {
-            processes.is_running(program) && !self.replicated.contains(name)
+            processes.is_running(program) && !self.replicated.contains_key(name)
         });
         let lasting = self.writers.iter().filter(|(_, since)| since.elapsed() >= MIN_LIFETIME);
         lasting

@@ -9,12 +9,16 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 
+use super::command_exit::CommandExit;
+
 /// The kernel's flag `PF_FORKNOEXEC`.
 const HAS_NOT_EXECUTED: u64 = 0x40;
 /// Where SQLite's locks begin in a database file.
 const LOCK_OFFSET: u64 = 1 << 30;
 /// The state of a socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
+/// The flags of a listening socket in `/proc/net/unix`.
+const ACCEPTING: &str = "00010000";
 
 pub struct Processes(Vec<Process>);
 
@@ -22,7 +26,7 @@ struct Process {
     id: u32,
     /// The first process of its program.
     program: u32,
-    /// The program is the command itself, or the first daemon that the command has left.
+    /// The program is the command itself.
     is_command: bool,
     /// It belongs to the command, as opposed to a probe or a hook.
     is_supervised: bool,
@@ -57,14 +61,16 @@ pub struct Descriptor<'a> {
 }
 
 impl Processes {
-    pub fn list() -> Processes {
+    pub fn list(exit: &CommandExit) -> Processes {
+        let has_command = !exit.has_happened();
         let mut found = Vec::new();
         let mut pending = Vec::new();
         for child in children(Path::new("/proc/self")) {
             // Only the subreaper never executes a program.
             if is_fork(child) {
                 let programs = children(&folder(child)).into_iter().enumerate();
-                pending.extend(programs.map(|(place, id)| (id, id, place == 0, true)));
+                pending
+                    .extend(programs.map(|(place, id)| (id, id, has_command && place == 0, true)));
             } else {
                 pending.push((child, child, false, false));
             }
@@ -93,12 +99,18 @@ impl Processes {
         })
     }
 
+    /// The program of the process `id`, if that still runs.
+    pub fn program_of(&self, id: u32) -> Option<Program> {
+        let process = self.0.iter().find(|process| process.id == id)?;
+        Some(Program { id: process.program, name: name(process.program) })
+    }
+
     pub fn is_running(&self, program: &Program) -> bool {
         self.0.iter().any(|process| process.id == program.id) && name(program.id) == program.name
     }
 
     /// Whether `program` is the application, and no helper: the command itself, or behind a start
-    /// script the server that has all of the command's ports.
+    /// script the server that has all of the command's listening sockets.
     pub fn is_application(&self, program: &Program) -> bool {
         let supervised = || self.0.iter().filter(|process| process.is_supervised);
         let own = || supervised().filter(|process| process.program == program.id);
@@ -143,15 +155,22 @@ impl Descriptor<'_> {
     }
 }
 
-/// The targets of the descriptors that listen on a TCP port, in the namespace of the process `id`.
+/// The targets of the descriptors that listen on a TCP port or a Unix socket, in the namespace of the
+/// process `id`.
 fn listening_sockets(id: u32) -> BTreeSet<PathBuf> {
-    let tables = ["net/tcp", "net/tcp6"].map(|table| read(folder(id).join(table))).concat();
-    let socket = |line: &str| {
-        let fields: Vec<_> = line.split_whitespace().collect();
-        let inode = fields.get(9).filter(|_| fields[3] == LISTENING)?;
-        Some(format!("socket:[{inode}]").into())
-    };
-    tables.lines().filter_map(socket).collect()
+    // Each has the value of its fourth column for such a socket, and the column of the inode.
+    let tables =
+        [("net/tcp", LISTENING, 9), ("net/tcp6", LISTENING, 9), ("net/unix", ACCEPTING, 6)];
+    let mut sockets = BTreeSet::new();
+    for (table, listening, column) in tables {
+        for line in read(folder(id).join(table)).lines() {
+            let fields: Vec<_> = line.split_whitespace().collect();
+            if let Some(inode) = fields.get(column).filter(|_| fields[3] == listening) {
+                sockets.insert(format!("socket:[{inode}]").into());
+            }
+        }
+    }
+    sockets
 }
 
 /// Oldest first, for each thread.

@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::args::RunArgs;
+use super::command_exit::CommandExit;
 use super::folders::{FolderOptions, Folders};
 use super::options::Variables;
 use super::{root, say};
@@ -142,15 +143,8 @@ impl Replication {
         Ok(SupervisionTask { stop, finished })
     }
 
-    /// Starts to watch for programs that write without the VFS. If it `locks`, they are locked out.
-    /// The new files of a command that `is_brief` are adopted at its end. If it `is_service`, only
-    /// the application itself can make it fail.
-    pub async fn watch_writers(
-        &self,
-        locks: bool,
-        is_brief: bool,
-        is_service: bool,
-    ) -> WriterWatch {
+    /// Starts to watch for programs that write without the VFS, beside the command that has `exit`.
+    pub async fn watch_writers(&self, rules: WriterRules, exit: CommandExit) -> WriterWatch {
         let (stop, stopped) = mpsc::channel();
         let (failed, failure) = oneshot::channel();
         #[cfg(target_os = "linux")]
@@ -161,16 +155,26 @@ impl Replication {
                 spawn_blocking(move || super::unreplicated::Watcher::new(mount, options)).await
             {
                 spawn_blocking(move || {
-                    watcher
-                        .run(locks, is_brief, is_service, &stopped)
-                        .map_err(|reason| failed.send(reason))
+                    watcher.run(rules, &exit, &stopped).map_err(|reason| failed.send(reason))
                 });
             }
         }
         #[cfg(not(target_os = "linux"))]
-        drop((locks, is_brief, is_service, stopped, failed));
+        drop((rules, exit, stopped, failed));
         WriterWatch { stop, failure }
     }
+}
+
+/// What follows if a program writes to a database without the VFS.
+#[derive(Clone, Copy)]
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux can notice that"))]
+pub struct WriterRules {
+    /// It is locked out once it has been found.
+    pub locks: bool,
+    /// The new files of programs that were not found count as the command's, and are adopted at its end.
+    pub is_brief: bool,
+    /// The command fails only if that program is the application itself.
+    pub is_service: bool,
 }
 
 /// Tells whether a program without the VFS has written a file that cannot be replicated.

@@ -11,6 +11,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorumlite::host::accounts::is_root;
 use quorumlite::host::exposed;
 use quorumlite::pages::DENIALS_VARIABLE;
 use quorumlite::{Error, ErrorCode, Result};
@@ -18,7 +19,9 @@ use rustix::fs::{CWD, FileType, Mode, OFlags, mknodat};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::command_exit::CommandExit;
 use super::options::Variables;
+use super::processes::Processes;
 use super::say;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -26,10 +29,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const DENIAL_TIME: Duration = Duration::from_secs(30);
 /// The most that is read from the pipe in one interval.
 const MAX_DENIAL_BYTES: u64 = 64 << 10;
-
-fn is_root() -> bool {
-    rustix::process::geteuid().is_root()
-}
 
 /// Keeps other users from redirecting the operations on the data directory `dir` and on the places.
 ///
@@ -50,7 +49,7 @@ pub fn protect(dir: &Path) -> Result<()> {
 
 /// Watches over one command, until it is dropped.
 pub struct Guard {
-    /// Why a process of the command has recently been unable to use its database.
+    /// Why the application has recently been unable to use its database.
     pub denial: watch::Receiver<Option<String>>,
     dir: Arc<File>,
     _task: JoinSet<()>,
@@ -59,7 +58,12 @@ pub struct Guard {
 impl Guard {
     /// Prepares the environment of `command`, which has this startup `folder`. Returns `None`
     /// unless this process is root.
-    pub fn start(command: &mut Command, dir: &Path, folder: &Path) -> io::Result<Option<Guard>> {
+    pub fn start(
+        command: &mut Command,
+        dir: &Path,
+        folder: &Path,
+        exit: &CommandExit,
+    ) -> io::Result<Option<Guard>> {
         if !is_root() {
             return Ok(None);
         }
@@ -70,7 +74,7 @@ impl Guard {
         let dir = Arc::new(exposed::open_dir(dir)?);
         let (sender, denial) = watch::channel(None);
         let mut task = JoinSet::new();
-        task.spawn(report_denials(pipe, sender));
+        task.spawn(report_denials(pipe, exit.clone(), sender));
         task.spawn(keep_private(dir.clone()));
         Ok(Some(Guard { denial, dir, _task: task }))
     }
@@ -95,24 +99,38 @@ fn create_pipe(command: &mut Command, folder: &Path) -> io::Result<File> {
     Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
 }
 
-async fn report_denials(pipe: File, denial: watch::Sender<Option<String>>) {
+/// Warns of any denial, but fails the health check only for those of the application itself.
+async fn report_denials(pipe: File, exit: CommandExit, denial: watch::Sender<Option<String>>) {
     let mut last_denied = Instant::now();
+    let mut last_warned = None::<Instant>;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
+        if last_denied.elapsed() > DENIAL_TIME {
+            denial.send_replace(None);
+        }
         let lines = BufReader::new(io::Read::take(&pipe, MAX_DENIAL_BYTES)).lines();
-        let Some(line) = lines.map_while(io::Result::ok).last() else {
-            if last_denied.elapsed() > DENIAL_TIME {
-                denial.send_replace(None);
-            }
-            continue;
-        };
-        last_denied = Instant::now();
+        let Some(line) = lines.map_while(io::Result::ok).last() else { continue };
         let line = line.replace(char::is_control, " ");
-        let reason = format!("the application cannot use its database as {line}");
-        if denial.send_replace(Some(reason.clone())).is_none() {
-            say(format!("warning: {reason}")).await;
+        let Some((process, line)) = line.split_once(' ') else { continue };
+        if is_application(process.parse().unwrap_or(0), exit.clone()).await {
+            last_denied = Instant::now();
+            let reason = format!("the application cannot use its database as {line}");
+            if denial.send_replace(Some(reason.clone())).is_none() {
+                say(format!("warning: {reason}")).await;
+            }
+        } else if last_warned.is_none_or(|time| time.elapsed() > DENIAL_TIME) {
+            last_warned = Some(Instant::now());
+            say(format!("warning: a program cannot use its database as {line}")).await;
         }
     }
+}
+
+async fn is_application(process: u32, exit: CommandExit) -> bool {
+    let decide = move || {
+        let processes = Processes::list(&exit);
+        processes.program_of(process).is_some_and(|program| processes.is_application(&program))
+    };
+    tokio::task::spawn_blocking(decide).await.unwrap_or(false)
 }
 
 /// Takes the data directory back from a start script that runs `chown -R` or `chmod -R` above it.

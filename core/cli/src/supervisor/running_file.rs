@@ -46,7 +46,6 @@ impl RunningFile {
 
     /// Whether the application of the data directory `dir` runs on this machine, or this process is a
     /// part of it.
-    #[cfg(target_os = "linux")]
     pub fn is_instance_here(dir: &Path) -> bool {
         RunningFile::is_locked(dir) || quorumlite::supervision::Instance::of(dir).is_some()
     }

@@ -26,8 +26,10 @@ use quorumlite::pages::markers::BUSY_EXTENSION;
 use quorumlite::pages::{FOLDER, Mount, Options, original_path};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 
+use super::command_exit::CommandExit;
 use super::own_sqlite::OwnSqlite;
 use super::processes::{Processes, Program, Use};
+use super::replication::WriterRules;
 use crate::failure::print_error;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -95,19 +97,17 @@ impl Watcher {
         watcher
     }
 
-    /// Watches until `stop` is closed. If it `locks`, a process that is found can no longer write.
-    /// If the command `is_brief`, the files of programs that were not found count as its own too,
-    /// and are adopted at the end. If it `is_service`, only the application itself can end it.
+    /// Watches the command that has `exit` until `stop` is closed.
     ///
     /// # Errors
     /// Why a file that such a program has written cannot be replicated.
     pub fn run(
         mut self,
-        locks: bool,
-        is_brief: bool,
-        is_service: bool,
+        rules: WriterRules,
+        exit: &CommandExit,
         stop: &Receiver<()>,
     ) -> Result<(), String> {
+        let WriterRules { locks, is_brief, is_service } = rules;
         let mut held = BTreeMap::new();
         let mut warnings = BTreeSet::new();
         let mut last_read = Instant::now();
@@ -132,7 +132,7 @@ impl Watcher {
                 continue;
             }
             let began = Instant::now();
-            let processes = Processes::list();
+            let processes = Processes::list(exit);
             let writers = self.find_writers(&processes);
             last_search = (Instant::now(), began.elapsed());
             for (path, name, program) in writers {
@@ -308,7 +308,7 @@ impl Watcher {
         for file in processes.files() {
             let Some(name) = self.name_of(file.path) else { continue };
             match file.usage() {
-                Use::Quorumlite => self.own_sqlite.note_replicated(name),
+                Use::Quorumlite => self.own_sqlite.note_replicated(file.program(), name),
                 // A folder may have other files that are open for writing.
                 Use::Writing { is_locked }
                     if is_kept(file.path)

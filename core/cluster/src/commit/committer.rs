@@ -123,7 +123,7 @@ impl Committer {
                 return Err(conflict());
             }
             let growth = limits
-                .check_growth(head, change.result())
+                .check_growth(&change.database, head, change.result())
                 .inspect_err(|error| self.record_failure(name, error))?;
             if let Some(state) = change.state
                 && !change.is_chunk

@@ -133,7 +133,7 @@ impl Decider {
         }
         let result = state_after(&request, base).ok_or_else(|| codec::malformed("a commit"))?;
         let Receipts { receipts, .. } = codec::decode(request.receipts.clone(), "a commit")?;
-        let growth = self.replica.size_limits().check_growth(base, result)?;
+        let growth = self.replica.size_limits().check_growth(&request.database, base, result)?;
         let growth =
             growth.saturating_sub(first.as_ref().map_or(0, |first| store.staged_bytes(first)));
 

@@ -5,6 +5,7 @@ use std::iter::once;
 
 use quorumlite_base::error::Result;
 use quorumlite_base::host::disk::Space;
+use quorumlite_pages::FILES_DATABASE;
 use quorumlite_pages::proto::{Commit, State};
 use quorumlite_system::no_space;
 
@@ -17,14 +18,16 @@ const MEASURE_BYTES: u64 = 256 << 10;
 const SPACE_MARGIN_BYTES: u64 = 16 << 20;
 
 impl SizeLimits {
-    /// Returns by how many bytes a commit from `base` to `result` makes its database grow.
+    /// Returns by how many bytes a commit from `base` to `result` makes the database `name` grow.
     ///
     /// # Errors
     /// `SQLITE_FULL` if it grows beyond `max_database_bytes`.
-    pub(super) fn check_growth(&self, base: State, result: State) -> Result<u64> {
+    pub(super) fn check_growth(&self, name: &str, base: State, result: State) -> Result<u64> {
         let bytes = result.shape().bytes();
         let growth = bytes.saturating_sub(base.shape().bytes());
-        if growth > 0 && self.max_database_bytes.is_some_and(|max| bytes > max) {
+        // One file that did not fit would stop the commits of all databases.
+        let limit = self.max_database_bytes.filter(|_| name != FILES_DATABASE);
+        if growth > 0 && limit.is_some_and(|limit| bytes > limit) {
             let reason =
                 "the database would exceed max_database_bytes. Delete data, or raise the limit";
             return Err(no_space(reason));

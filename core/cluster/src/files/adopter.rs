@@ -107,7 +107,7 @@ impl Adopter {
             // If two files were swapped, the one that loses its database now is adopted next.
             if let Some(swapped) = store.watcher().new_name_of(name) {
                 store.adoption().complete_renamed(name, &swapped)?;
-                store.written().note(&store.places().paths(&swapped).database);
+                store.written().note(&store.places().paths(&swapped).database, None);
             }
             store.adoption().complete_renamed(&old_name, name)?;
             store.adoption().accept_change(&old_name);

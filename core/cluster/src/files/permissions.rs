@@ -5,7 +5,7 @@
 //! has the result, so snapshots and backups have it too.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorumlite_base::env;
@@ -75,10 +75,28 @@ impl PermissionSync {
         }
     }
 
+    /// Gives the database `name` the cluster's permissions, without waiting for the next check.
+    pub(crate) async fn apply_now(&self, name: String, deadline: Instant) -> Result<()> {
+        // The system database gets an entry only after the files.
+        self.context.replica.catch_up(self.context.store.state(&name).index, deadline).await?;
+        let _checking = self.checking.lock().await;
+        let is_source = self.is_source();
+        let recorded = self.recorded();
+        // The next check commits a change that was made here.
+        let apply =
+            move |store: &Store| _ = store.permissions().compare(&name, is_source, &recorded);
+        self.context.on_store(apply).await
+    }
+
+    /// Whether the changes on this machine count.
+    fn is_source(&self) -> bool {
+        self.context.replica.has_only_copy() || !self.runners.is_empty()
+    }
+
     /// Deals with every difference, and returns how long it took to find them.
     pub(super) async fn check(&self) -> Result<Duration> {
         let _checking = self.checking.lock().await;
-        let is_source = self.context.replica.has_only_copy() || !self.runners.is_empty();
+        let is_source = self.is_source();
         let fence = self.runners.all().iter().find_map(|runner| runner.fence);
         let recorded = self.recorded();
         let compare = move |store: &Store| {
@@ -90,6 +108,7 @@ impl PermissionSync {
                 let permissions = keeper.compare(&name, is_source, &recorded);
                 changed.extend((!permissions.is_empty()).then_some((name, permissions)));
             }
+            keeper.save();
             (changed, env::since(began))
         };
         let (changed, took) = self.context.on_store(compare).await?;
@@ -99,7 +118,8 @@ impl PermissionSync {
             permissions.retain(|it| recorded(&it.entry).as_ref() != Some(it));
             if !permissions.is_empty() {
                 self.commit(&name, permissions.clone(), fence).await?;
-                self.context.store.permissions().note_committed(permissions);
+                let note = move |store: &Store| store.permissions().note_committed(permissions);
+                self.context.on_store(note).await?;
             }
         }
         Ok(took)

@@ -123,8 +123,9 @@ impl Replica {
         paused.or_else(|| self.consensus.system_database().space_warning()).or_else(|| {
             let max = self.max_database_bytes?;
             let catalog = self.consensus.store().catalog();
-            let (name, _) =
-                catalog.iter().find(|(_, state)| state.shape().bytes() > max / 10 * 9)?;
+            let mut limited =
+                catalog.iter().filter(|(name, _)| *name != quorumlite_pages::FILES_DATABASE);
+            let (name, _) = limited.find(|(_, state)| state.shape().bytes() > max / 10 * 9)?;
             Some(format!(
                 "the database {name:?} is close to max_database_bytes: delete data and run \
                  VACUUM, or raise the limit"

@@ -5,7 +5,10 @@
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{Change, Request};
+use quorumlite_pages::proto::{Change, Commit, Request};
+use quorumlite_system::proto::Receipts;
+
+use crate::codec;
 
 #[derive(Default)]
 pub(super) struct Scope {
@@ -13,13 +16,18 @@ pub(super) struct Scope {
 }
 
 impl Scope {
+    /// Checks `request`, and removes from it what only the node may commit.
+    ///
     /// # Errors
     /// `CONFIG_PERMISSION` unless the connection may make `request`.
-    pub(super) fn admit(&mut self, request: &Request) -> Result<()> {
+    pub(super) fn admit(&mut self, request: &mut Request) -> Result<()> {
         if let Some(name) = request.chosen_database()
             && self.database.get_or_insert_with(|| name.to_owned()) != name
         {
             return Err(denied("use a second database"));
+        }
+        if let Some(call) = &mut request.call {
+            commits(call).try_for_each(remove_permissions)?;
         }
         let renames = |change: &Change| change.renamed_from.is_some();
         match &request.call {
@@ -30,6 +38,28 @@ impl Scope {
             _ => Ok(()),
         }
     }
+}
+
+/// All commits whose receipts the node may send to the leader for `call`.
+fn commits(call: &mut Call) -> impl Iterator<Item = &mut Commit> {
+    let (commit, grant) = match call {
+        Call::Commit(commit) => (Some(commit), None),
+        Call::Resume(resume) => (resume.commit.as_mut(), resume.grant.as_mut()),
+        _ => (None, None),
+    };
+    let earlier = grant.into_iter().flat_map(|grant| &mut grant.local_commits);
+    commit.into_iter().chain(earlier)
+}
+
+/// A permission can name any database or folder.
+fn remove_permissions(commit: &mut Commit) -> Result<()> {
+    let mut receipts: Receipts =
+        codec::decode(commit.receipts.clone(), "the receipts of a commit")?;
+    if !receipts.permissions.is_empty() {
+        receipts.permissions.clear();
+        commit.receipts = codec::encode(&receipts);
+    }
+    Ok(())
 }
 
 /// All changes that the node may commit for `call`.

@@ -160,6 +160,7 @@ impl Session {
             Call::Exclude(is_exclusive) => {
                 reply.is_excluded = self.exclude(node, is_exclusive).await?;
             }
+            Call::ApplyPermissions(name) => files.permissions.apply_now(name, deadline).await?,
             Call::Locate(file) => reply.located = locate(node, file).await?,
             _ => return Err(malformed()),
         }
@@ -490,7 +491,9 @@ async fn locate(node: &Sessions, file: Locate) -> Result<Option<String>> {
 /// Tells the store that a connection uses a file that is not replicated.
 async fn note_plain_file(node: &Sessions, file: PlainFile) -> Result<()> {
     if file.is_written {
-        node.replica.on_store(move |store| store.written().note(file.path.as_ref())).await
+        node.replica
+            .on_store(move |store| store.written().note(file.path.as_ref(), file.owner))
+            .await
     } else {
         node.replica
             .on_store(move |store| store.watcher().complete_if_moved(file.path.as_ref()))

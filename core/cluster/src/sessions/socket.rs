@@ -121,8 +121,8 @@ async fn find_stopped(
 
 impl Channel for Socket {
     async fn receive(&mut self) -> Option<Request> {
-        let request = self.reader.receive(&self.stream).await.ok()?;
-        let Err(denial) = self.scope.admit(&request) else { return Some(request) };
+        let mut request = self.reader.receive(&self.stream).await.ok()?;
+        let Err(denial) = self.scope.admit(&mut request) else { return Some(request) };
         self.send(Reply { failure: Some((&denial).into()), ..Reply::default() }).await;
         None
     }

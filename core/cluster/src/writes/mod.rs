@@ -159,8 +159,12 @@ impl Writes {
         deadline: Instant,
     ) -> CommandResult {
         self.check_majority(caller.is_resent(), deadline)?;
-        let id = self.request_ids.begin_with(caller.id);
         let fence = caller.fence;
+        // The consumer may have stored the result of its work only in a file.
+        if matches!(action, Action::Acknowledge(_)) {
+            self.await_files(fence, caller.is_resent(), deadline).await?;
+        }
+        let id = self.request_ids.begin_with(caller.id);
         let command =
             Command { id: Some(id.to_proto()), action: Some(action), fence, ..Command::default() };
         let request = || proto::CommandRequest {
@@ -244,9 +248,7 @@ impl Writes {
     ) -> Result<Vec<CommandResult>> {
         // The leader may be another machine, which does not know this one's files.
         let fence = writes.iter().find_map(|write| write.receipt.fence);
-        self.await_files(fence, deadline)
-            .await
-            .map_err(|error| if *unknown { maybe_applied(error.message()) } else { error })?;
+        self.await_files(fence, *unknown, deadline).await?;
         let run_until =
             deadline - (deadline.saturating_duration_since(env::now()) / 10).min(MAX_REPLY_TIME);
         let attempt = Attempt {
@@ -278,12 +280,26 @@ impl Writes {
         boxed(self.forward(database, writes, unknown, attempt, deadline)).await
     }
 
-    async fn await_files(&self, fence: Option<Fence>, deadline: Instant) -> Result<()> {
-        let Some(barrier) = self.databases.files.folders.barrier(fence)? else { return Ok(()) };
-        let passed = env::timeout_at(deadline, Folders::pass(barrier)).await;
-        let message = "the files that were written before this write are still being replicated: \
-                       try again, or allow more time";
-        passed.map_err(|_| Error::new(ErrorCode::Timeout, message))?
+    /// `unknown`: the write may already be in the log.
+    async fn await_files(
+        &self,
+        fence: Option<Fence>,
+        unknown: bool,
+        deadline: Instant,
+    ) -> Result<()> {
+        let late = |_| {
+            let message = "the files that were written before this write are still being \
+                           replicated: try again, or allow more time";
+            Err(Error::new(ErrorCode::Timeout, message))
+        };
+        let passed = match self.databases.files.folders.barrier(fence) {
+            Ok(None) => Ok(()),
+            Ok(Some(barrier)) => {
+                env::timeout_at(deadline, Folders::pass(barrier)).await.unwrap_or_else(late)
+            }
+            Err(error) => Err(error),
+        };
+        passed.map_err(|error| if unknown { maybe_applied(error.message()) } else { error })
     }
 
     async fn forward(

@@ -150,6 +150,7 @@ impl<'a> Batch<'a> {
             }
             if pass >= MAX_PASSES && search_began.elapsed() > MAX_SEARCH_TIME {
                 self.postpone_deletions();
+                self.report_moving_files();
                 break;
             }
             self.pending.append(&mut self.displaced);
@@ -196,6 +197,11 @@ impl<'a> Batch<'a> {
         });
     }
 
+    fn report_moving_files(&mut self) {
+        let Some(root) = self.roots.first() else { return };
+        self.watched.costs.record_moving(&root.folder.path, &self.replica.notices);
+    }
+
     fn scan_roots(&mut self, suspicion: Suspicion) -> Result<()> {
         self.roots.iter().try_for_each(|root| self.scan_root(root, suspicion))
     }
@@ -231,6 +237,10 @@ impl<'a> Batch<'a> {
                 _ if event.name.is_empty() => continue,
                 Action::Created => self.watched.note_created(slot.clone()),
                 Action::Changed => _ = written.insert(slot.clone()),
+                Action::MovedTo(_) => {
+                    written.remove(&slot);
+                    self.watched.note_created(slot.clone());
+                }
                 _ => _ = written.remove(&slot),
             }
             self.events.stop_ignoring(event.watch, Some(&event.name));

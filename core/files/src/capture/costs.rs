@@ -47,6 +47,15 @@ impl Costs {
         notices.set(Topic::Costly, path, text);
     }
 
+    /// Records that a batch has given up following some files. The notice is filed under `path`.
+    pub(super) fn record_moving(&mut self, path: &Path, notices: &Notices) {
+        self.0.insert(path.to_owned(), (0, Instant::now()));
+        let text = "some files of --files are renamed or replaced faster than they can be read. They \
+                    delay commits, and are replicated only once they stay in place. If they are \
+                    temporary, leave them out with --exclude";
+        notices.set(Topic::Costly, path, text.to_owned());
+    }
+
     pub(super) fn expire(&mut self, notices: &Notices) {
         self.0.retain(|_, (_, last)| last.elapsed() < MEMORY);
         notices.retain(Topic::Costly, |path| self.0.contains_key(path));

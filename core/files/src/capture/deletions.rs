@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use quorumlite_base::error::Result;
 use quorumlite_pages::store::FILES_TARGET;
 
-use crate::database::seconds;
+use crate::database::{Database, seconds};
 use crate::stat;
 
 /// A run has no longer gap than this.
@@ -15,6 +16,8 @@ const MANY: usize = 100;
 const REPORT_INTERVAL: i64 = seconds(3600);
 /// Deleting one large file can take longer than the gap, so this much time always counts.
 const MIN_REMOVAL_TIME: i64 = seconds(5);
+/// A new instance reports the deletions of this much time before it.
+const TAKEOVER_TIME: i64 = seconds(60);
 
 /// The times are those of the wall clock.
 #[derive(Default)]
@@ -40,12 +43,7 @@ impl Deletions {
         self.continued = stat::now();
         if self.count >= MANY && self.continued - self.reported > REPORT_INTERVAL {
             self.reported = self.continued;
-            tracing::warn!(
-                target: FILES_TARGET,
-                "many files were deleted on all machines. For an hour, this lists them and says how \
-                 to undo that: quorumlite files {} deleted",
-                dir.display()
-            );
+            warn(dir);
         }
     }
 
@@ -54,4 +52,24 @@ impl Deletions {
         let recently = stat::now() - MIN_REMOVAL_TIME;
         if self.continued >= recently { self.began.min(recently) } else { recently }
     }
+}
+
+/// The previous instance may have ended because its folder was removed together with its data directory.
+/// It then could not undo the deletions, and its log may be gone.
+pub(crate) fn warn_of_recent_deletions(database: &Database, dir: &Path) -> Result<()> {
+    let sql = "SELECT count(*) FROM entry WHERE deleted >= ?";
+    let counts = database.rows(sql, [stat::now() - TAKEOVER_TIME], |row| row.get::<_, u32>(0))?;
+    if counts.iter().any(|count| *count as usize >= MANY) {
+        warn(dir);
+    }
+    Ok(())
+}
+
+fn warn(dir: &Path) {
+    tracing::warn!(
+        target: FILES_TARGET,
+        "many files were deleted on all machines. For an hour, this lists them and says how to undo \
+         that: quorumlite files {} deleted",
+        dir.display()
+    );
 }

@@ -1,6 +1,6 @@
 //! Makes one name of the tree equal to what the disk has now.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::Path;
 use std::time::Instant;
@@ -15,7 +15,7 @@ use crate::directory::{Directory, cannot, lacks_resources, out_of_resources};
 use crate::events::Watch;
 use crate::index::key_of;
 use crate::notices::Topic;
-use crate::selection::without_journal_suffix;
+use crate::selection::{JOURNAL_SUFFIXES, without_journal_suffix};
 use crate::stat::Stat;
 use crate::tree::{Entry, Id, Kind, MAX_DEPTH, TOP};
 
@@ -171,7 +171,10 @@ impl Batch<'_> {
         let found = name.parent.stat_of(name.name)?;
         // An excluded entry stays, because the other machines may not exclude it.
         if self.replica.selection.is_excluded(name.path) {
-            self.ignore(name, found.is_some());
+            // A write through this name may also change a file that is not excluded.
+            if found.is_some_and(|stat| stat.links == 1 || stat.kind == Some(Kind::Folder)) {
+                self.ignore(name);
+            }
             if found.is_none() && self.replica.tree.child(name.folder, name.name).is_some() {
                 let text = format!(
                     "the cluster has {}, but this machine lacks it because of --exclude: give all \
@@ -193,7 +196,7 @@ impl Batch<'_> {
             self.update_metadata(id, stat);
             return Ok(());
         }
-        if self.replica.is_database(name.path) {
+        if self.is_database(name)? {
             self.leave_to_node(name);
             return Ok(());
         }
@@ -206,6 +209,10 @@ impl Batch<'_> {
             return Err(Obstacle::Skipped(format!(
                 "it has more than {limit} bytes. Raise --max-file-bytes, or --exclude it"
             )));
+        }
+        // Its other name may be an excluded one, through which the application writes.
+        if stat.links > 1 {
+            self.events.stop_ignoring_all();
         }
         self.examine_content(name, kind)
     }
@@ -220,18 +227,33 @@ impl Batch<'_> {
         (is_same && stat.kind == Some(entry.kind) && is_unchanged).then_some(entry.id)
     }
 
-    fn ignore(&self, name: Name, exists: bool) {
-        if exists && let Some(watch) = self.watched.watch(name.folder) {
+    fn ignore(&self, name: Name) {
+        if let Some(watch) = self.watched.watch(name.folder) {
             self.events.ignore(watch, name.name);
         }
     }
 
+    /// Whether `name` is that of a replicated database or of its journal. The node learns of a rename
+    /// only after a moment.
+    fn is_database(&mut self, name: Name) -> io::Result<bool> {
+        if self.replica.selection.database_at(name.path).is_none() {
+            return Ok(false);
+        }
+        let file = name.parent.stat_of(without_journal_suffix(name.name))?;
+        if self.replica.is_database(name.path) {
+            file.inspect(|file| self.watched.note_database(file));
+            return Ok(true);
+        }
+        Ok(file.is_some_and(|file| self.watched.was_database(&file)))
+    }
+
     /// Handles a replicated database or its journal. Before it was adopted, it was an ordinary file.
     fn leave_to_node(&mut self, name: Name) {
-        self.ignore(name, true);
-        for name_there in [name.name, without_journal_suffix(name.name)] {
-            if let Some(id) = self.replica.tree.child(name.folder, name_there).map(|entry| entry.id)
-            {
+        self.ignore(name);
+        let database = without_journal_suffix(name.name);
+        for suffix in [""].iter().chain(&JOURNAL_SUFFIXES) {
+            let file = OsString::from_iter([database, suffix.as_ref()]);
+            if let Some(id) = self.replica.tree.child(name.folder, &file).map(|entry| entry.id) {
                 self.replica.tree.detach(id);
                 self.detached.insert(id, None);
             }

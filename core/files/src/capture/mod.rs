@@ -24,6 +24,7 @@ use quorumlite_vfs::{Mount, Options};
 
 use self::batch::{Batch, Work};
 use self::deletions::Deletions;
+pub(crate) use self::deletions::warn_of_recent_deletions;
 pub(crate) use self::root::Root;
 use self::watched::Watched;
 use crate::database::Database;
@@ -33,10 +34,10 @@ use crate::replica::Replica;
 use crate::stat;
 use crate::trash::{self, Pressure};
 
-/// How often the roots are checked. No event says that a folder above one has moved.
+/// How often the roots are checked while nothing commits. No event says that a folder above one has moved.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often skipped files are tried again, and deleted ones expire.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(10);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// A failure that ends sooner, such as an election, is not reported.
 const QUIET_TIME: Duration = Duration::from_secs(3);
@@ -54,7 +55,7 @@ pub(crate) struct Capture<'a> {
     session: Option<Session>,
     /// When the roots and the skipped files are due.
     next_check: Instant,
-    next_upkeep: Instant,
+    next_cleanup: Instant,
     /// How long to let events collect while no commit waits.
     pause: Duration,
     deletions: Deletions,
@@ -84,7 +85,7 @@ impl<'a> Capture<'a> {
             roots,
             session: None,
             next_check: now + CHECK_INTERVAL,
-            next_upkeep: now + UPKEEP_INTERVAL,
+            next_cleanup: now + CLEANUP_INTERVAL,
             pause: Duration::ZERO,
             deletions: Deletions::default(),
             deleted_bytes: 0,
@@ -118,7 +119,7 @@ impl<'a> Capture<'a> {
             let is_lost = |root: &&Root| matches!(root.find(self.events), Ok(None));
             if let Some(root) = self.roots.iter().find(is_lost).cloned() {
                 _ = self.undo_removal(&root);
-                return root::lost(&root.folder.path);
+                return root::lost(&root.folder.given);
             }
             let error = error.context("cannot replicate the files");
             let failing_time = failing_since.get_or_insert_with(Instant::now).elapsed();
@@ -143,7 +144,7 @@ impl<'a> Capture<'a> {
         let mut session = match self.session.take() {
             Some(session) => {
                 let timeout =
-                    timeout.min(self.next_upkeep.saturating_duration_since(Instant::now()));
+                    timeout.min(self.next_cleanup.saturating_duration_since(Instant::now()));
                 work.events = self.events.wait(self.pause, timeout);
                 session
             }
@@ -158,8 +159,8 @@ impl<'a> Capture<'a> {
         if work.checks_roots {
             self.next_check = now + CHECK_INTERVAL;
         }
-        work.retries_skipped = now >= self.next_upkeep;
-        let is_upkeep_due = work.retries_skipped;
+        work.retries_skipped = now >= self.next_cleanup;
+        let is_cleanup_due = work.retries_skipped;
 
         let Session { database, watched } = &mut session;
         let batch = Batch::new(self.replica, database, watched, self.events, &self.roots);
@@ -173,7 +174,7 @@ impl<'a> Capture<'a> {
         // A root that exists now is no longer new if the user makes the cluster forget it.
         self.roots.iter_mut().for_each(|root| root.is_new = false);
 
-        if is_upkeep_due {
+        if is_cleanup_due {
             watched.costs.expire(&self.replica.notices);
             self.replica.report_kept();
             let is_busy = self.deleted_bytes >= DELETED_BYTES_PER_CHECK;
@@ -182,8 +183,8 @@ impl<'a> Capture<'a> {
             if is_busy && !has_more {
                 self.deleted_bytes = 0;
             }
-            self.next_upkeep =
-                Instant::now() + if has_more { RETRY_PAUSE } else { UPKEEP_INTERVAL };
+            self.next_cleanup =
+                Instant::now() + if has_more { RETRY_PAUSE } else { CLEANUP_INTERVAL };
         }
         self.session = Some(session);
         Ok(())

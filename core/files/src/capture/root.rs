@@ -22,11 +22,15 @@ impl Root {
     pub(crate) fn open(folder: &Folder, is_new: bool, events: &Events) -> Result<Root> {
         let directory = Directory::create(&folder.path).map_err(cannot("create", &folder.path))?;
         let watch = events.identify(&directory).map_err(cannot("watch", &folder.path))?;
+        events.add_root(&folder.given, watch, directory.stat);
         Ok(Root { folder: folder.clone(), watch, is_new })
     }
 
     /// Returns `None` if the path now leads to another folder, or to none.
     pub(super) fn find(&self, events: &Events) -> Result<Option<Directory>> {
+        if !self.folder.is_still_named() {
+            return Ok(None);
+        }
         let find = || match Directory::open(&self.folder.path)? {
             Some(directory) if events.identify(&directory)? == self.watch => Ok(Some(directory)),
             _ => std::io::Result::Ok(None),
@@ -36,7 +40,7 @@ impl Root {
 
     /// As [`Root::find`], but fails if the folder is gone.
     pub(super) fn directory(&self, events: &Events) -> Result<Directory> {
-        self.find(events)?.ok_or_else(|| lost(&self.folder.path))
+        self.find(events)?.ok_or_else(|| lost(&self.folder.given))
     }
 }
 

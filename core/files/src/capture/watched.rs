@@ -1,6 +1,6 @@
 //! [`Watched`]: which file on the disk each entry stands for, as of the last look at it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::path::PathBuf;
 
 use super::costs::Costs;
@@ -23,9 +23,11 @@ pub(super) struct Watched {
     pub(super) skipped: BTreeMap<Slot, PathBuf>,
     /// The names that the last batch has left to the next.
     pub(super) postponed: Vec<Slot>,
-    /// The names that were created last.
+    /// The names that have got a file last.
     pub(super) created: VecDeque<Slot>,
     pub(super) costs: Costs,
+    /// The device, the inode and the time of birth of each replicated database.
+    databases: HashSet<(u64, u64, i64)>,
 }
 
 impl Watched {
@@ -67,6 +69,18 @@ impl Watched {
             self.created.pop_front();
         }
         self.created.push_back(slot);
+    }
+
+    pub(super) fn note_database(&mut self, stat: &Stat) {
+        // Without that time, a new file could not be told from a deleted database.
+        if stat.born != 0 {
+            self.databases.insert((stat.device, stat.inode, stat.born));
+        }
+    }
+
+    /// Whether this file has been a replicated database, under any name.
+    pub(super) fn was_database(&self, stat: &Stat) -> bool {
+        self.databases.contains(&(stat.device, stat.inode, stat.born))
     }
 
     /// Forgets a deleted entry, and returns what it had.

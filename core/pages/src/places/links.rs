@@ -236,17 +236,19 @@ fn may_have_databases(target: &Path) -> bool {
         && !is_on_network(target)
 }
 
-/// Other machines may reach the same files there, and each needs a replica of its own.
+/// Whether `target` is on a network file system. Other machines may reach the same files there, and
+/// each needs a replica of its own.
 #[cfg(target_os = "linux")]
-fn is_on_network(target: &Path) -> bool {
+pub fn is_on_network(target: &Path) -> bool {
     // NFS, three kinds of SMB, and Ceph (<https://man7.org/linux/man-pages/man2/statfs.2.html>).
     const TYPES: [u32; 5] = [0x6969, 0x517b, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400];
     let found = target.ancestors().find_map(|path| rustix::fs::statfs(path).ok());
     found.is_some_and(|found| TYPES.contains(&(found.f_type as u32)))
 }
 
+/// Only Linux tells.
 #[cfg(not(target_os = "linux"))]
-fn is_on_network(_target: &Path) -> bool {
+pub fn is_on_network(_target: &Path) -> bool {
     false
 }
 

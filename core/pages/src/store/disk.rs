@@ -1,10 +1,10 @@
 //! Steps on the disk that depend on nothing but their paths.
 
-use std::fs;
 use std::path::Path;
+use std::{fs, io};
 
 use quorumlite_base::error::Result;
-use quorumlite_base::host::private;
+use quorumlite_base::host::{exposed, private};
 
 use super::errors::{damaged, is_disk_fault};
 use crate::checksum_file::{ChecksumFile, Stamp};
@@ -13,7 +13,7 @@ use crate::file::at;
 use crate::files::{Paths, sync_folder};
 use crate::origin::Origin;
 use crate::page::{EmptyDatabase, Pages, Position};
-use crate::places::resolve;
+use crate::places::{Places, resolve};
 use crate::writer::Writer;
 
 /// A database without tables has one page, of at most this size.
@@ -37,17 +37,36 @@ pub(super) fn stored_origin(paths: &Paths) -> Option<Origin> {
 
 /// Creates `folder` and its parents durably.
 pub(super) fn create_folder(folder: &Path) -> Result<()> {
+    create_folder_with(folder, &private::create_dir_all)
+}
+
+fn create_folder_with(folder: &Path, create: &dyn Fn(&Path) -> io::Result<()>) -> Result<()> {
     let Some(parent) = folder.parent() else { return Ok(()) };
     if folder.is_dir() {
         return Ok(());
     }
-    create_folder(parent)?;
-    private::create_dir_all(folder).map_err(at(folder))?;
+    create_folder_with(parent, create)?;
+    match create(folder) {
+        // The application may have created it first.
+        Err(_) if folder.is_dir() => {}
+        created => created.map_err(at(folder))?,
+    }
     Ok(sync_folder(parent)?)
 }
 
+/// As [`prepare_folders`] for a file that may be missing. The cluster has no permissions for the folders
+/// above a place, so those get the default ones, with which the application can pass them.
+pub(super) fn prepare_new_file(places: &Places, paths: &Paths) -> Result<()> {
+    paths.check_reachable()?;
+    if let Some(above) = places.folder_of(&paths.database).as_deref().and_then(Path::parent) {
+        let create = |path: &Path| exposed::in_folder(path, |path| fs::create_dir(path));
+        create_folder_with(above, &create)?;
+    }
+    prepare_folders(paths)
+}
+
 /// Creates the folders of `paths`, and checks that no link leads elsewhere.
-pub(super) fn prepare_folders(paths: &Paths) -> Result<()> {
+fn prepare_folders(paths: &Paths) -> Result<()> {
     paths.check_reachable()?;
     if resolve(&paths.database) != paths.database {
         return Err(damaged("its path has a symbolic link: put the real file or folder there"));

@@ -43,6 +43,8 @@ mod open_files;
 mod permissions;
 mod preview;
 mod replicas;
+#[cfg(unix)]
+mod seen_permissions;
 mod served;
 mod status;
 mod synced_index;

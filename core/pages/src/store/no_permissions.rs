@@ -28,4 +28,6 @@ impl PermissionKeeper {
     pub fn note_committed(&self, _: Vec<Permission>) {}
 
     pub fn forget_dropped(&self, _: Recorded<'_>) {}
+
+    pub fn save(&self) {}
 }

@@ -11,7 +11,7 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorumlite_base::env;
 use quorumlite_base::host::accounts;
@@ -19,6 +19,7 @@ use quorumlite_base::sync::Mutex;
 
 use super::FILES_TARGET;
 use super::disk::stored_stamp;
+use super::seen_permissions::{Seen, SeenPermissions};
 use crate::files::Paths;
 use crate::lock_file::LockFile;
 use crate::markers;
@@ -28,6 +29,7 @@ use crate::proto::Permission;
 /// A database is no program, so it loses the setuid and setgid bits.
 const FILE_BITS: u32 = 0o777;
 const FOLDER_BITS: u32 = 0o3777;
+const OTHERS_MAY_ENTER: u32 = 0o001;
 
 /// Its methods block.
 pub struct PermissionKeeper {
@@ -35,6 +37,7 @@ pub struct PermissionKeeper {
     /// An entry that is older was not created by this process.
     started: SystemTime,
     known: Mutex<BTreeMap<String, Known>>,
+    seen: SeenPermissions,
     /// The accounts of which the user has been told that this machine lacks them.
     missing: Mutex<BTreeSet<String>>,
 }
@@ -84,6 +87,7 @@ impl PermissionKeeper {
             places: places.clone(),
             started: env::wall_clock(),
             known: Mutex::default(),
+            seen: SeenPermissions::load(places.dir()),
             missing: Mutex::default(),
         }
     }
@@ -121,14 +125,16 @@ impl PermissionKeeper {
             let is_changed_here = match state {
                 Some(Agreement::Unpublished) if wanted.is_none() => true,
                 Some(Agreement::Changed) => is_source,
+                // The folder's other database was dropped while this one was being created.
+                _ if wanted.is_none() && recorded(name).is_some() => is_source,
                 Some(_) => is_source && !is_unchanged,
-                // The application's machine may have been stopped during the change. An old folder
-                // that has only just got its first database has not been changed.
-                None => {
-                    self.predates_start(file)
-                        && self.predates_start(entry.found)
+                // The application's machine may have been stopped during the change.
+                None if wanted.is_some() => {
+                    self.seen.has_changed(&entry.key, entry.found.describe())
                         && markers::ran_last(self.places.dir())
                 }
+                // The database is from a version that recorded no permissions.
+                None => self.predates_start(file) && markers::ran_last(self.places.dir()),
             };
             match wanted {
                 Some(wanted) if self.matches(entry.found, &wanted) => {
@@ -153,18 +159,25 @@ impl PermissionKeeper {
     /// Says that the log has the result of [`PermissionKeeper::compare`] now. If an entry has changed
     /// again meanwhile, even back to what it was, the next comparison must notice that.
     pub fn note_committed(&self, permissions: Vec<Permission>) {
-        let mut known = self.known.lock();
         for permission in permissions {
-            if let Some(known) = known.get_mut(&permission.entry) {
+            if let Some(known) = self.known.lock().get_mut(&permission.entry) {
+                self.seen.set(&permission.entry, known.found.describe());
                 known.state = Agreement::Matches(permission);
             }
         }
+        self.save();
+    }
+
+    /// Stores how the entries were at their last comparison, for the next start.
+    pub fn save(&self) {
+        self.seen.save();
     }
 
     /// Forgets the entries that have been removed from what is `recorded`.
     pub fn forget_dropped(&self, recorded: Recorded<'_>) {
         let was_recorded = |known: &Known| matches!(known.state, Agreement::Matches(_));
         self.known.lock().retain(|key, known| !was_recorded(known) || recorded(key).is_some());
+        self.seen.retain(|key| recorded(key).is_some());
     }
 
     /// The file, if it exists and has a place, and then its folders.
@@ -232,7 +245,7 @@ impl PermissionKeeper {
     fn apply(&self, entry: Entry, wanted: Permission, paths: &Paths, file: Found) {
         let Found { owner, group, mode, .. } = self.target(entry.found, &wanted);
         let mut applied = None;
-        if (!entry.is_place || self.has_only_databases(&entry.path))
+        if self.may_change(&entry)
             && let Ok(opened) = LockFile::read_only(&entry.path, None)
             && opened.metadata().is_ok_and(|found| Found::of(&found) == entry.found)
             // Another user may have renamed a folder of root's to that path.
@@ -251,8 +264,27 @@ impl PermissionKeeper {
         paths.share_wal();
     }
 
-    fn has_only_databases(&self, folder: &Path) -> bool {
-        let is_ours = |entry: fs::DirEntry| self.places.is_only_for_databases(&entry.path());
+    /// A folder may have other uses on this machine. One of root's that is private must not be opened
+    /// to whoever has created a folder of that name on another machine.
+    fn may_change(&self, entry: &Entry) -> bool {
+        let is_private = entry.found.mode & OTHERS_MAY_ENTER == 0;
+        if entry.key.ends_with('/') && is_private && accounts::is_root() {
+            return self.has_only_databases(&entry.path, true);
+        }
+        !entry.is_place || self.has_only_databases(&entry.path, false)
+    }
+
+    /// Unless it `descends`, any folder for more databases counts as having only those.
+    fn has_only_databases(&self, folder: &Path, descends: bool) -> bool {
+        let is_ours = |entry: fs::DirEntry| {
+            let path = entry.path();
+            if self.places.is_managed(&path) {
+                return true;
+            }
+            entry.file_type().is_ok_and(|kind| kind.is_dir())
+                && self.places.may_contain(&path)
+                && (!descends || self.has_only_databases(&path, true))
+        };
         fs::read_dir(folder).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_ours)))
     }
 
@@ -266,6 +298,10 @@ impl PermissionKeeper {
     }
 
     fn remember(&self, entry: &Entry, state: Agreement) {
+        // A change must still be one after a restart, until the log has it.
+        if state != Agreement::Changed {
+            self.seen.set(&entry.key, entry.found.describe());
+        }
         self.known.lock().insert(entry.key.clone(), Known { found: entry.found, state });
     }
 }
@@ -283,6 +319,16 @@ impl Entry {
 }
 
 impl Found {
+    /// The number of the device is left out, because it can change at a reboot.
+    fn describe(self) -> Seen {
+        let (_, inode, created) = self.identity;
+        let created = created.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Seen {
+            identity: format!("{inode} {}", created.unwrap_or_default().as_nanos()),
+            rights: format!("{}:{} {:o}", self.owner, self.group, self.mode),
+        }
+    }
+
     fn of(found: &Metadata) -> Found {
         Found {
             identity: (found.dev(), found.ino(), found.created().ok()),

@@ -18,7 +18,7 @@ use super::FILES_TARGET;
 use super::disk::stamp_at;
 use super::listing::Listing;
 use crate::checksum_file::Stamp;
-use crate::file::File;
+use crate::file::{File, owner};
 use crate::places::{Places, resolve};
 
 /// Beyond this many files, the oldest is forgotten.
@@ -51,10 +51,17 @@ impl WrittenFiles {
         WrittenFiles { places: places.clone(), files: Mutex::default(), reported: Mutex::default() }
     }
 
-    /// Records that the application's SQLite is writing to the file at `path`.
-    pub fn note(&self, path: &Path) {
-        if let Some(key) = key_of(path)
-            && let Ok(found) = path.metadata()
+    /// Records that the application's SQLite is writing to the file at `path`, unless that must belong
+    /// to `user` and does not.
+    pub fn note(&self, path: &Path, user: Option<u32>) {
+        let Ok(found) = path.metadata() else { return };
+        // That user can make the path lead to another file at any moment.
+        #[cfg(unix)]
+        let key = Some(FileId::from(&found).numbers());
+        #[cfg(not(unix))]
+        let key = key_of(path);
+        if let Some(key) = key
+            && user.is_none_or(|user| user == owner(&found))
         {
             self.add(key, &found, Some(resolve(path)));
         }

@@ -7,7 +7,7 @@ use prost::Message;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::Rows;
-use quorumlite_pages::proto::{Change, State};
+use quorumlite_pages::proto::State;
 
 use super::Writer;
 use crate::outcome::{self, CommandResult};
@@ -96,15 +96,14 @@ impl Writer {
         }
         let Receipts { receipts, forgets_keys, drops_database, permissions: changed, .. } =
             Receipts::decode(receipts).map_err(|_| unreadable(index))?;
-        for change in changes.iter().flat_map(Change::with_old_name) {
-            if !change.result().exists() {
-                shared
-                    .permissions
-                    .send_modify(|all| permissions::forget(rows, all, &change.database));
-            }
-        }
+        // This comes first, so that the folder of a renamed database is never without one.
         if !changed.is_empty() {
             shared.permissions.send_modify(|all| permissions::store(rows, all, changed));
+        }
+        let old_names = changes.iter().filter_map(|change| change.renamed_from.as_deref());
+        let last = changes.last().filter(|change| !change.is_chunk);
+        for dropped in old_names.chain(last).filter(|change| !change.result().exists()) {
+            shared.permissions.send_modify(|all| permissions::forget(rows, all, &dropped.database));
         }
         if forgets_keys {
             keys::forget(rows, &database, index);

@@ -12,7 +12,7 @@ use crate::files::{Paths, remove, remove_journals};
 use crate::page::Pages;
 use crate::places::{MAIN, Places};
 use crate::store::catalog::Catalog;
-use crate::store::disk::{open_existing, prepare_folders, stamp_at, stored_stamp};
+use crate::store::disk::{open_existing, prepare_new_file, stamp_at, stored_stamp};
 use crate::store::entries::Entries;
 use crate::store::external_change::ExternalChange;
 use crate::store::kept_files::KeptFiles;
@@ -161,7 +161,7 @@ impl Repair {
         previous: &File,
         examined: Examined,
     ) -> Result<()> {
-        prepare_folders(paths)?;
+        prepare_new_file(&self.places, paths)?;
         let partial = paths.partial();
         let replace = || {
             previous.copy_to(&partial)?;

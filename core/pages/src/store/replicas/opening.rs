@@ -16,7 +16,7 @@ use crate::files::{
 };
 use crate::page::Pages;
 use crate::store::database::{Database, FileState};
-use crate::store::disk::{holds_data, open_existing, prepare_folders, stamp_at, stored_origin};
+use crate::store::disk::{holds_data, open_existing, prepare_new_file, stamp_at, stored_origin};
 use crate::store::external_change::ExternalChange;
 use crate::writer::Writer;
 
@@ -95,7 +95,7 @@ impl Replicas {
         page_size: u32,
     ) -> Result<Box<Writer>> {
         let paths = self.places.paths(name);
-        prepare_folders(&paths)?;
+        prepare_new_file(&self.places, &paths)?;
         // A crash may have left it.
         _ = remove(&paths.partial());
         let permissions = fs::metadata(&paths.database).map(|found| found.permissions());
@@ -128,7 +128,7 @@ impl Replicas {
         else {
             return Ok(());
         };
-        prepare_folders(paths)?;
+        prepare_new_file(&self.places, paths)?;
         self.kept.set_aside(name)?;
         // SQLite would apply the WAL of a deleted file to this one. That is worth keeping for a
         // while, unlike the copy from an earlier attempt.

@@ -18,7 +18,7 @@ use crate::file::remove;
 use crate::places::FOLDER;
 use crate::proto::Change;
 use crate::store::database::{Database, FileState, Staged};
-use crate::store::disk::{create_folder, prepare_folders};
+use crate::store::disk::{create_folder, prepare_new_file};
 use crate::store::history::Commit;
 use crate::store::undo::min_free;
 use crate::writer::NewFile;
@@ -87,7 +87,7 @@ impl Replicas {
         commit: &Commit,
     ) -> Result<()> {
         let paths = self.places.paths(name);
-        prepare_folders(&paths)?;
+        prepare_new_file(&self.places, &paths)?;
         let complete = |mut new: NewFile, present_parts: u32| -> Result<()> {
             self.entries.write_new(&mut new, &commit.parts[present_parts as usize..])?;
             new.finish(&paths, commit.state.position())?;

@@ -14,7 +14,7 @@ use crate::files::Paths;
 use crate::page::Pages;
 use crate::proto::{FetchRequest, FetchResponse, State};
 use crate::store::database::Seen;
-use crate::store::disk::{prepare_folders, stamp_at};
+use crate::store::disk::{prepare_new_file, stamp_at};
 use crate::store::errors::unavailable;
 use crate::store::replicas::{Found, Loan};
 use crate::writer::{NewFile, Writer};
@@ -81,7 +81,7 @@ impl Transfers {
         let own = loan.writer.take().filter(|_| position.is_some());
         let paths = self.places.paths(name);
         if own.is_none() && !paths.database.exists() {
-            prepare_folders(&paths)?;
+            prepare_new_file(&self.places, &paths)?;
             let mut file = NewFile::create(paths.partial(), state.shape())?;
             source.copy_pages(first, state, |number, page| file.put(number, page))?;
             file.finish(&paths, state.position())?.set_seal(state.position())?;
