@@ -93,6 +93,19 @@ def test_the_user_creates_writes_and_deletes_databases(site: Site, mode: str) ->
     assert "without Quorumlite" not in site.errors()
 
 
+def test_a_reader_beside_the_user_is_not_reported_as_a_writer(site: Site) -> None:
+    become(site.start())
+    site.sql(CREATE)
+    for _ in range(5):
+        with contextlib.closing(
+            sqlite3.connect(f"file:{site.data}/app.db?mode=ro", uri=True)
+        ) as db:
+            db.execute(COUNT)
+        site.sql("INSERT INTO t VALUES (2)")
+    site.stop()
+    assert "without Quorumlite" not in site.errors()
+
+
 def test_an_existing_file_is_adopted(site: Site) -> None:
     db = sqlite3.connect(site.data / "app.db")
     db.executescript(CREATE)

@@ -11,6 +11,7 @@ use std::{fs, io};
 
 use memmap2::{MmapOptions, MmapRaw};
 use quorumlite_base::budget::{self, Counted};
+use quorumlite_base::host::descriptors::open_above;
 use quorumlite_base::host::folder::{FileId, replaced};
 use quorumlite_base::host::fork::{CloseOnFork, ForkGuard};
 use quorumlite_base::host::system::FileExt;
@@ -81,7 +82,7 @@ impl File {
         let open = || {
             // A forked child that kept the descriptor would also keep its locks.
             let _no_fork = ForkGuard::new();
-            open().and_then(CloseOnFork::new)
+            open_above(&open).and_then(CloseOnFork::new)
         };
         let (inner, _counted) = budget::open(open).map_err(at(path))?;
         Ok(File { opened: FileId::of(&inner).ok(), inner, path: path.to_owned(), _counted })

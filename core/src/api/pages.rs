@@ -11,7 +11,7 @@ use quorumlite_cluster::DataDirectory;
 pub use quorumlite_pages::PROGRESS_TARGET;
 pub use quorumlite_pages::proto::{Runner, Supervise};
 pub use quorumlite_pages::store::{FILES_TARGET, copies_folder, original_path};
-pub use quorumlite_pages::{FOLDER, MAIN, Places, markers, names, resolve};
+pub use quorumlite_pages::{FOLDER, MAIN, Paths, Places, markers, names, resolve};
 pub use quorumlite_vfs::{
     DENIALS_VARIABLE, Mount, NAME as VFS_NAME, Options, SQLITE_IOERR_COMMIT_UNKNOWN, Supervision,
     register_bundled, register_in,

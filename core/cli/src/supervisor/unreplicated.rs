@@ -13,17 +13,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
+use std::fs::Metadata;
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use quorumlite::ErrorCode;
+use quorumlite::host::accounts;
 use quorumlite::pages::markers::BUSY_EXTENSION;
-use quorumlite::pages::{FOLDER, Mount, Options, original_path};
+use quorumlite::pages::{FOLDER, Mount, Options, Paths, original_path};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 
 use super::command_exit::CommandExit;
@@ -287,6 +290,9 @@ impl Watcher {
             self.closes.keys().filter_map(|wal| Some((wal.clone(), owner(wal, "-wal")?))).collect();
         for (wal, name) in wals {
             let paths = places.paths(&name);
+            if may_have_guests(&paths) {
+                continue;
+            }
             let files = [wal, paths.database, paths.checksums];
             if !is_last && files.iter().any(|file| touched.contains(file)) {
                 touched.extend(files);
@@ -325,6 +331,15 @@ impl Watcher {
         }
         found
     }
+}
+
+/// Whether another user can commit to this replicated database. Its proof is a descriptor for writing,
+/// and any reader has one of the WAL, so the two together would look like a writer.
+fn may_have_guests(paths: &Paths) -> bool {
+    let is_shared = |file: Metadata| file.uid() != 0 || file.mode() & 0o022 != 0;
+    accounts::is_root()
+        && paths.checksums.exists()
+        && paths.database.metadata().is_ok_and(is_shared)
 }
 
 fn wal_of(database: &Path) -> PathBuf {
