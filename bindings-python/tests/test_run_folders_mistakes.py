@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -28,6 +29,12 @@ def put(member: Member, **files: str) -> Path:
     for name, text in files.items():
         (folder / name).write_text(text)
     return folder
+
+
+def make_old(folder: Path) -> None:
+    """Only the deletion of files that are not new causes a warning."""
+    for path in folder.iterdir():
+        os.utime(path, (0, 0))
 
 
 def texts(member: Member) -> dict[str, str]:
@@ -150,7 +157,9 @@ def test_a_link_that_changes_ends_the_application(deployment: Deployment) -> Non
 
 def test_a_successor_tells_of_a_removal_that_could_not_be_undone(deployment: Deployment) -> None:
     active = start(deployment, **{f"file{number}": "text" for number in range(100)})
-    active.run("[os.unlink(f'uploads/file{number}') for number in range(100)]; write([1])")
+    make_old(active.folder / "uploads")
+    active.write([1])
+    active.run("[os.unlink(f'uploads/file{number}') for number in range(100)]; write([2])")
     fail_over(deployment).until_line("many files were deleted")
 
 
@@ -236,12 +245,13 @@ def test_deletions_can_be_undone(deployment: Deployment) -> None:
     uploads = active.folder / "uploads"
     (uploads / "album").mkdir(mode=0o750)
     put(active, **{f"album/{number}": str(number) for number in range(120)})
+    make_old(uploads / "album")
     active.write([1])
     expected = describe(uploads / "album")
     shutil.rmtree(uploads / "album")
     (uploads / "replaced").unlink()
     active.write([2])
-    active.until_line("many files were deleted")
+    assert f"such as {uploads}/album/" in active.until_line("many files were deleted")
     put(active, replaced="new")
 
     standby = deployment.standbys[0]

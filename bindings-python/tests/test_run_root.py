@@ -18,6 +18,7 @@ import pytest
 import quorumlite
 import sites
 from conftest import HANG, find_free_port
+from deployments import Deployment
 from driver_checks import require
 from machines import HTTP, TOOL, eventually
 from sites import RemoteError, Site
@@ -132,6 +133,23 @@ def test_connections_outlive_a_fork_and_a_change_of_the_user(site: Site) -> None
     become(site)
     site.run("db.execute('INSERT INTO t VALUES (4)').fetchall()")
     assert site.sql("INSERT INTO t VALUES (5); SELECT v FROM t") == [[1], [2], [3], [4], [5]]
+
+
+def test_a_server_may_signal_its_process_group(deployment: Deployment) -> None:
+    """Apache does so when it restarts, and when it stops."""
+    active = deployment.start()
+    active.run("""
+        import signal, time
+        def stop(*_):
+            signal.signal(signal.SIGTERM, signal.SIG_IGN)
+            os.killpg(0, signal.SIGTERM)
+            # It waits for its workers.
+            time.sleep(0.2)
+            os._exit(0)
+        signal.signal(signal.SIGTERM, stop)
+    """)
+    deployment.move_to(deployment.standbys[0])
+    deployment.move_to(active).write([1])
 
 
 def test_exclusive_locking_mode(site: Site) -> None:

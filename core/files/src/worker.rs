@@ -296,7 +296,7 @@ impl Worker {
         }
         self.replica.report_kept();
         if !self.is_standalone && !replicated.is_empty() {
-            warn_of_recent_deletions(&database, self.mount.dir())?;
+            warn_of_recent_deletions(&database, self.mount.places())?;
         }
         Ok(roots)
     }

@@ -32,6 +32,8 @@ mod replication;
 #[cfg_attr(not(target_os = "linux"), path = "no_root.rs")]
 mod root;
 pub mod running_file;
+#[cfg(target_os = "linux")]
+mod signal_sender;
 #[cfg(unix)]
 mod subreaper;
 mod summary;

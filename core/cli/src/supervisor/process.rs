@@ -18,7 +18,9 @@ use super::subreaper::{self, KEEP_ALIVE, WATCHDOG_TIMEOUT};
 
 /// The socket to which the signal handler writes one byte for each signal.
 static SIGNAL_SOCKET: AtomicI32 = AtomicI32::new(-1);
-/// Set in that byte if the terminal has sent the signal.
+/// The process ID of the subreaper, or -1 while no command runs.
+static SUBREAPER: AtomicI32 = AtomicI32::new(-1);
+/// Set in a signal's byte if the terminal has sent the signal.
 const FROM_TERMINAL: u8 = 0x80;
 
 /// A signal that `run` has received.
@@ -55,7 +57,7 @@ impl Signals {
         let handler = SigHandler::SigAction(on_signal);
         let action = SigAction::new(handler, SaFlags::SA_RESTART, SigSet::empty());
         for signal in [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH] {
-            // SAFETY: the handler only uses an atomic and `write`, which is async-signal-safe.
+            // SAFETY: the handler only uses atomics and system calls that are async-signal-safe.
             let previous = unsafe { sigaction(signal, &action) }?;
             if matches!(previous.handler(), SigHandler::SigIgn) {
                 // SAFETY: no function is installed. The command inherits this, as `nohup` expects.
@@ -86,6 +88,10 @@ extern "C" fn on_signal(signal: i32, info: *mut libc::siginfo_t, _: *mut libc::c
     let is_from_kernel = sender == 0 && (code > 0 || !cfg!(target_os = "linux"));
     let byte = signal as u8 | if is_from_kernel { FROM_TERMINAL } else { 0 };
     let errno = Errno::last();
+    #[cfg(target_os = "linux")]
+    if super::signal_sender::is_descendant(sender, SUBREAPER.load(Relaxed)) {
+        return errno.set();
+    }
     // SAFETY: the buffer is one valid byte.
     unsafe { libc::write(SIGNAL_SOCKET.load(Relaxed), (&raw const byte).cast(), 1) };
     errno.set();
@@ -122,7 +128,9 @@ impl ProcessTree {
         let socket = theirs.as_raw_fd();
         // SAFETY: it runs between `fork` and `exec`, while `theirs` is open.
         unsafe { command.pre_exec(move || subreaper::fork(socket)) };
-        Ok(ProcessTree { subreaper: Some(spawn(command)?), requests, replies, kept_alive: None })
+        let subreaper = spawn(command)?;
+        SUBREAPER.store(subreaper.id() as i32, Relaxed);
+        Ok(ProcessTree { subreaper: Some(subreaper), requests, replies, kept_alive: None })
     }
 
     /// Returns the status when the command itself has ended, and then `None` when its descendants
@@ -172,6 +180,7 @@ impl ProcessTree {
 
 impl Drop for ProcessTree {
     fn drop(&mut self) {
+        SUBREAPER.store(-1, Relaxed);
         if let Some(mut subreaper) = self.subreaper.take() {
             tokio::task::spawn_blocking(move || subreaper.wait());
         }

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::error::Result;
 
+use super::deletions::Deleted;
 use super::root::Root;
 use super::trail::{Finding, Followed, Trail};
 use super::upload::Upload;
@@ -23,7 +24,6 @@ use crate::index::key_of;
 use crate::notices::Topic;
 use crate::replica::Replica;
 use crate::stat::{self, Stat};
-use crate::trash::ROW_BYTES;
 use crate::tree::{Digest, Id, Slot, TOP};
 
 /// A batch stops looking for moved files after both this many passes and this much time since the
@@ -51,8 +51,7 @@ pub(super) struct Work {
 pub(super) struct Summary {
     /// How long the next one should wait, unless a commit needs it.
     pub(super) pause: Duration,
-    pub(super) deletions: usize,
-    pub(super) deleted_bytes: u64,
+    pub(super) deleted: Deleted,
 }
 
 /// Which files must be read even if their size and times are those in the index: all that have
@@ -355,10 +354,9 @@ impl<'a> Batch<'a> {
         for (stat, digest) in take(&mut self.records) {
             self.replica.index.record(&stat, digest);
         }
-        let mut deleted_bytes = 0;
-        for (id, _) in &deletions {
-            deleted_bytes +=
-                self.replica.tree.remove(*id).map_or(0, |entry| entry.size + ROW_BYTES);
+        let mut deleted = Deleted::default();
+        for (id, path) in &deletions {
+            self.replica.tree.remove(*id).inspect(|entry| deleted.add(entry, path.as_deref()));
             let (stat, watch) = self.watched.remove(*id);
             watch.inspect(|watch| self.events.unwatch(*watch));
             if let Some(stat) = stat.filter(|stat| self.watched.with_inode(stat).is_empty()) {
@@ -366,7 +364,7 @@ impl<'a> Batch<'a> {
             }
         }
         let pause = Duration::from_millis(self.unchanged_bytes / BYTES_PER_PAUSE).min(MAX_PAUSE);
-        Ok(Summary { pause, deletions: deletions.len(), deleted_bytes })
+        Ok(Summary { pause, deleted })
     }
 }
 

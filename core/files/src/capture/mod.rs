@@ -168,8 +168,8 @@ impl<'a> Capture<'a> {
         let summary = batch.run(work).inspect_err(|_| self.replica.unload())?;
         self.events.finish();
         self.pause = summary.pause;
-        self.deletions.add(summary.deletions, begun, self.mount.dir());
-        self.deleted_bytes += summary.deleted_bytes;
+        self.deletions.add(&summary.deleted, begun, self.mount.places());
+        self.deleted_bytes += summary.deleted.bytes;
         self.replica.index.save();
         // A root that exists now is no longer new if the user makes the cluster forget it.
         self.roots.iter_mut().for_each(|root| root.is_new = false);
