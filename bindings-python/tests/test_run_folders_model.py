@@ -33,6 +33,17 @@ STORED_UPLOADS = """
     SELECT CAST(substr(bytes, 1, 16) AS TEXT), size FROM entry JOIN chunk ON entry = entry.id
     WHERE deleted IS NULL AND number = 0 AND chunk.id < (SELECT sequence FROM state)"""
 
+# The uploads that were deleted in a commit which had no other copy. A crash then would have lost them.
+INTERRUPTED_UPLOADS = """
+    WITH copy AS MATERIALIZED (
+        SELECT CAST(substr(bytes, 1, 16) AS TEXT) AS key, size, created, deleted
+        FROM entry JOIN chunk ON entry = entry.id
+        WHERE number = 0 AND chunk.id < (SELECT sequence FROM state)
+            AND (deleted IS NULL OR sequence > (SELECT purged FROM state)))
+    SELECT key, size FROM copy AS old WHERE deleted IS NOT NULL AND NOT EXISTS (
+        SELECT 1 FROM copy WHERE key = old.key AND created <= old.deleted
+            AND coalesce(deleted > old.deleted, true))"""
+
 
 class Scenario:
     def __init__(self, deployment: Deployment, disks: dict[str, LoopDisk], log: Path) -> None:
@@ -71,9 +82,10 @@ class Scenario:
             return len(self.acknowledged("added")) >= goal
 
         eventually(is_done)
+        self.check_stored_files(includes_past=True)
         time.sleep(self.random.random() * 0.02)
 
-    def check_stored_files(self) -> None:
+    def check_stored_files(self, includes_past: bool = False) -> None:
         """A crash could leave any state of the database of the files, so this samples many."""
         active = self.deployment.active
         (files,) = (active.node / "databases").glob("*.db")
@@ -85,8 +97,10 @@ class Scenario:
         uploads = "SELECT key, size FROM upload"
         before = query(active.data / "app.db", uploads)
         stored = query(files, STORED_UPLOADS)
-        missing = (before & query(active.data / "app.db", uploads)) - stored
-        assert not missing
+        interrupted = query(files, INTERRUPTED_UPLOADS) if includes_past else set()
+        lasting = before & query(active.data / "app.db", uploads)
+        assert not lasting - stored
+        assert not lasting & interrupted
 
     def check_next_start(self, added: set[str] | None = None) -> None:
         """The new instance must have found the files of all uploads that were `added`."""

@@ -8,7 +8,10 @@
 //! - After a rename, the new name is a lead.
 //! - A file that is deleted may have been copied or linked first, which no event says. So each name
 //!   that was written since the batch's own events, and exists at that moment, is a lead.
-//! - The same goes for a file that moves into a new folder, which has no watch yet.
+//! - The same goes for a file that moves into a new folder, which has no watch yet. The batch that adds
+//!   the watch must look for all such files, because a later one cannot know that they were there.
+//! - A folder that was not found may be in such a new folder. What moves into it then may be that very
+//!   folder, which it has left unseen. So that, too, makes all written names leads.
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
@@ -111,7 +114,8 @@ impl Trail {
             search.step(position, event);
         }
         // Until the new folder had its watch, anything may have happened to a file in it.
-        if !search.listed.is_empty() && !search.followed.open_moves.is_empty() {
+        let has_open_move = !search.followed.open_moves.is_empty() || !search.moves.is_empty();
+        if !search.listed.is_empty() && has_open_move {
             search.choose_written();
         }
         let mut chosen = search.chosen;
@@ -137,7 +141,7 @@ struct Search<'a> {
     complete_moves: HashSet<u32>,
     /// The names that were written so far and still exist, with the position of that.
     written: HashMap<Name, usize>,
-    /// For each rename so far, whether its file is in `written`.
+    /// For each rename so far that lacks its second event, whether its file was in `written`.
     moves: HashMap<u32, bool>,
     chosen: Vec<usize>,
 }
@@ -190,6 +194,9 @@ impl<'a> Search<'a> {
             }
             Action::MovedTo(number) => {
                 let is_written = self.moves.remove(&number);
+                if self.missing.contains(&name.0) {
+                    self.choose_written();
+                }
                 // A new folder's files can leave it before it has a watch.
                 let may_be_from_listed = is_written.is_none() && !self.listed.is_empty();
                 if self.followed.open_moves.remove(&number) || may_be_from_listed {
@@ -334,5 +341,25 @@ mod tests {
         trail.note_listed(2);
         let own = [(Created, "folder"), (MovedFrom(1), "a")];
         assert_eq!(follow_from(trail, &own, &[(Created, "copy")]), "copy");
+    }
+
+    #[test]
+    fn a_new_folder_may_have_had_files_whose_events_come_later() {
+        let mut trail = Trail::default();
+        trail.note_listed(2);
+        let later = [(MovedFrom(1), "b"), (Created, "second folder")];
+        assert_eq!(follow_from(trail, &[(Created, "folder")], &later), "second folder");
+    }
+
+    #[test]
+    fn a_missing_folder_may_have_left_the_one_that_moves_into_it() {
+        let mut trail = Trail::default();
+        trail.note_missing(2);
+        trail.note_examined(1, "outer".as_ref(), Finding { is_empty: true, had_entry: false });
+        let mut later =
+            events(&[(MovedTo(1), "inner"), (MovedFrom(2), "outer"), (MovedTo(2), "x")]);
+        later[2].watch = 2;
+        let chosen = trail.follow(&later, &mut Followed::default());
+        assert!(chosen.contains(&later[0]));
     }
 }
