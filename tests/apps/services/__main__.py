@@ -30,13 +30,13 @@ def test(application, mode, options):
         reason = error if isinstance(error, FAILURES) else traceback.format_exc()
         outcome = f"FAILED: {reason}\nSee {folder}"
     seconds = time.monotonic() - started
-    print(f"{application.home.name:13}{mode:9}{seconds:4.0f} s  {outcome}", flush=True)
+    print(f"{application.home.name:16}{mode:9}{seconds:4.0f} s  {outcome}", flush=True)
     return outcome.startswith("passed")
 
 
 def measure(application, home, env, options):
     cells = timing.measure(application(home, env), application(home, env), options)
-    print(f"{home.name:13}{' | '.join(cells)}", flush=True)
+    print(f"{home.name:16}{' | '.join(cells)}", flush=True)
     if options.table:
         tables.update(options.table, "Round trip", [tables.link(application), *cells])
 
@@ -74,6 +74,9 @@ def main():
     failed = []
     for name in options.names:
         application, home = load(name), options.cache / name
+        if application.needs_root and os.geteuid() != 0:
+            print(f"{name:16}not run, because it needs root", flush=True)
+            continue
         try:
             env = install(home, application.packages, options)
         except (OSError, subprocess.CalledProcessError) as error:

@@ -1,8 +1,10 @@
-"""A folder and addresses that stand for a machine, and the processes that run there."""
+"""Folders and addresses that stand for a machine, and the processes that run there."""
 
 import contextlib
+import fnmatch
+import hashlib
 import os
-import shlex
+import re
 import shutil
 import signal
 import sqlite3
@@ -19,37 +21,35 @@ ROUND_TRIP = 0.002
 
 
 class Machine:
-    def __init__(self, application, folder, tool):
-        """`tool` is the path of `quorumlite`, or None for plain SQLite."""
-        self.application, self.folder, self.tool = application, folder, tool
-        self.name, self.log = folder.name, folder.with_suffix(".log")
+    def __init__(self, application, disk, tool):
+        """`disk` is the folder for all its files. `tool` is the path of `quorumlite`, or None."""
+        self.application, self.disk, self.tool = application, disk, tool
+        self.name, self.log, self.folder = disk.name, disk.with_suffix(".log"), disk / "app"
         self.process, self.cluster = None, {}
+        self.launcher = application.launcher(self.folder)
         self.address, self.health = free_addresses(2)
         for path in application.databases:
-            (folder / os.path.dirname(path.split("*")[0])).mkdir(parents=True, exist_ok=True)
-        self.env = application.env | application.configure(folder, application.port)
-
-        steps = [application.before] if application.before else []
-        if application.installer:
-            once = f"test -e ../installed || {{ {application.installer} && touch ../installed; }}"
-            steps.insert(0, f"({once})")
+            parent = os.path.dirname(path.split("*")[0])
+            (self.folder / parent).mkdir(parents=True, exist_ok=True)
+        (disk / "home").mkdir()
+        (disk / "tmp").mkdir()
+        (disk / "tmp").chmod(0o1777)
+        self.env = {k: v for k, v in application.env.items() if not k.startswith("XDG_")}
+        self.env |= {"HOME": str(disk / "home"), "TMPDIR": str(disk / "tmp")}
+        self.env |= application.configure(self.folder, application.port)
         if tool:
-            flags = ["--instances", "one", "--health", self.health]
-            flags += ["--before", " && ".join(steps)] if steps else []
-            self.command = self.replicated(flags, shlex.split(application.command))
+            self.env["PATH"] = f"{tool.parent}:{self.env['PATH']}"
         else:
             # A program that calls Quorumlite itself leaves that call out.
             self.env["PLAIN_SQLITE"] = "1"
-            self.command = ["sh", "-c", " && ".join([*steps, f"exec {application.command}"])]
 
     def replicated(self, flags, command):
-        databases = [f"--database={path}" for path in self.application.databases]
-        return [self.tool, "run", *databases, *flags, "--", *command]
+        return [self.tool, "run", *self.application.run_options(), *flags, "--", *command]
 
     def execute(self, *command, **options):
         """Runs an administrator's command beside the server, and returns its output."""
         done = subprocess.run(
-            self.replicated(["--once"], command) if self.tool else command,
+            [*self.launcher, *(self.replicated(["--once"], command) if self.tool else command)],
             cwd=self.folder,
             env=self.env,
             capture_output=True,
@@ -61,9 +61,24 @@ class Machine:
         return done.stdout
 
     def start(self):
+        """Starts the server. Under Quorumlite, that is the command line in the table."""
+        application = self.application
+        if self.tool:
+            line = f"exec {application.command_line('--health', self.health)}"
+        else:
+            line = f"{application.before or 'true'} && exec {application.command}"
+        self.spawn(["sh", "-c", line])
+
+    def start_installer(self):
+        """The active machine runs the installer, and then waits in place of the server."""
+        flags = ["--instances", "one", "--health", self.health]
+        flags += ["--before", self.application.installer]
+        self.spawn(self.replicated(flags, ["sleep", "infinity"]))
+
+    def spawn(self, command):
         with open(self.log, "a") as log:
             self.process = subprocess.Popen(
-                self.command,
+                [*self.launcher, *command],
                 cwd=self.folder,
                 env=self.env | self.cluster,
                 stdin=subprocess.DEVNULL,
@@ -71,6 +86,11 @@ class Machine:
                 stderr=log,
                 start_new_session=True,
             )
+
+    def stop(self):
+        self.process.terminate()
+        self.process.wait(60)
+        self.process = None
 
     def kill(self):
         """Sends SIGKILL to the process and all its descendants, whatever their process groups."""
@@ -98,23 +118,42 @@ class Machine:
             return error.read().decode().strip() if hasattr(error, "read") else str(error)
         return "active"
 
-    def share_files(self, others):
-        """Stands for a shared folder. Some applications keep such files beside their databases."""
-        for pattern in self.application.shared:
-            for path in filter(os.path.isfile, self.folder.glob(pattern)):
-                for other in others:
-                    copy = other.folder / path.relative_to(self.folder)
-                    copy.parent.mkdir(parents=True, exist_ok=True)
-                    shutil.copy(path, copy)
+    @contextlib.contextmanager
+    def unreachable(self):
+        """Moves the disk away, so that no path that the application has stored leads to it."""
+        away = self.disk.rename(self.disk.with_suffix(".down"))
+        try:
+            yield
+        finally:
+            away.rename(self.disk)
+
+    def walk(self, top, exclude=()):
+        """Yields the files below `top`, except Quorumlite's own and those that `exclude` names."""
+
+        def is_wanted(path):
+            names = path.name, str(path.relative_to(self.folder))
+            patterns = "*.quorumlite", *exclude
+            return not any(fnmatch.filter(names, pattern) for pattern in patterns)
+
+        for folder, folders, names in os.walk(self.folder / top):
+            folders[:] = [name for name in folders if is_wanted(self.folder / folder / name)]
+            yield from filter(is_wanted, (self.folder / folder / name for name in names))
 
     def databases(self):
         """All SQLite files outside the node's directory, whether `--database` names them or not."""
-        for folder, folders, names in os.walk(self.folder):
-            folders[:] = [name for name in folders if not name.endswith(".quorumlite")]
-            for name in names:
-                path = self.folder / folder / name
-                if ".quorumlite" not in name and is_database(path):
-                    yield path
+        return filter(is_database, self.walk("."))
+
+    def files(self):
+        """The name, mode, owner and checksum of each ordinary file that `--files` covers."""
+        found = set()
+        for top in self.application.files:
+            for path in self.walk(top, self.application.exclude):
+                database = path.with_name(re.sub("-(wal|shm|journal)$", "", path.name))
+                if path.is_file() and not is_database(database):
+                    name, status = str(path.relative_to(self.folder)), path.stat()
+                    checksum = hashlib.sha256(path.read_bytes()).hexdigest()[:12]
+                    found.add((name, oct(status.st_mode), status.st_uid, status.st_gid, checksum))
+        return found
 
     def query(self, path, sql):
         with contextlib.closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)) as db:
@@ -146,6 +185,7 @@ def create_machines(application, folder, tool, count):
     shutil.rmtree(folder, ignore_errors=True)
     with contextlib.ExitStack() as stack:
         machines = [Machine(application, folder / f"n{n + 1}", tool) for n in range(count)]
+        stack.enter_context(application.other_servers(folder))
         if count > 1:
             targets = [("127.0.0.1", int(machine.address.split(":")[1])) for machine in machines]
             peers = [f"127.0.0.1:{Relay(stack, t, ROUND_TRIP).address[1]}" for t in targets]

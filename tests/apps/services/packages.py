@@ -84,6 +84,20 @@ class Npm(Packages):
         run("npm", "rebuild", *flags, "sqlite3", "better-sqlite3", *self.scripts, cwd=home, env=env)
 
 
+class Pnpm(Npm):
+    """One package from npm that is a project with a lock file for pnpm. It is unpacked in `home`."""
+
+    def __init__(self, name, pnpm):
+        super().__init__(name)
+        self.pnpm = pnpm
+
+    def install(self, home, env, options):
+        archive = run("npm", "pack", "--loglevel=error", *self.names, cwd=home, env=env).strip()
+        run("tar", "--extract", "--strip-components=1", "--file", archive, cwd=home)
+        pnpm = "npx", "--yes", f"pnpm@{self.pnpm}"
+        run(*pnpm, "install", "--prod", "--frozen-lockfile", cwd=home, env=env)
+
+
 class Debian(Packages):
     """Names without versions, because Debian removes a version when it publishes a fix.
 
@@ -143,6 +157,13 @@ class Project(Packages):
 
     def version(self, home):
         return run("cargo", "pkgid", self.version_of, cwd=ROOT / self.folder).split("@")[-1].strip()
+
+
+def find_changes(home, since):
+    """The files of an installation that have changed since a time, except Python's bytecode."""
+    skipped = "(", "-path", home / "runs", "-o", "-name", "__pycache__", ")", "-prune"
+    changed = "-type", "f", "-newerct", f"@{since}", "-print"
+    return run("find", home, *skipped, "-o", *changed).splitlines()
 
 
 @contextlib.contextmanager

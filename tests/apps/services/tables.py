@@ -30,6 +30,7 @@ def record_outcomes(path, application, version, outcomes):
     words = [{True: "passed", False: "**failed**", None: None}[outcome] for outcome in outcomes]
     if application.refused:
         words[1:] = ["refused" if word == "passed" else word for word in words[1:]]
-    files = f"For {application.files}" if application.files else "No"
-    cells = [link(application), version, application.language, *words, application.instances, files]
-    update(path, "Version", cells)
+    features = ", ".join(application.features()).capitalize() or "None"
+    cells = [link(application), version, application.language, *words, features]
+    update(path, "Version", [*cells, application.instances])
+    update(path, "Command line", [link(application), f"`{application.command_line()}`"])

@@ -1,5 +1,6 @@
 """Actual's sync server: a database for each budget, which is created and deleted at run time."""
 
+import random
 import re
 import uuid
 from datetime import datetime, timezone
@@ -20,11 +21,10 @@ class Actual(Application):
     title = "Actual"
     language = "Node.js"
     instances = "No"
-    files = "the uploaded budgets"
     packages = (Npm("@actual-app/sync-server@26.9.0"),)
     command = "actual-server"
     databases = ("data/server-files/account.sqlite", "data/user-files/*.sqlite")
-    shared = ("data/.migrate", "data/user-files/*.blob")
+    files = ("data",)
     ready = "/account/needs-bootstrap"
 
     def configure(self, folder, port):
@@ -32,15 +32,28 @@ class Actual(Application):
             "ACTUAL_HOSTNAME": "127.0.0.1",
             "ACTUAL_PORT": str(port),
             "ACTUAL_DATA_DIR": str(folder / "data"),
+            "ACTUAL_TRUSTED_PROXIES": "127.0.0.1/32",
             "NODE_ENV": "production",
         }
 
+    def request(self, path, body=None, headers=None):
+        """Stands for a proxy with many users, because one address gets 500 requests a minute."""
+        user = {"X-Forwarded-For": f"192.0.2.{random.randrange(1, 255)}"}
+        return super().request(path, body, headers=user | (headers or {}))
+
     def set_up(self):
-        token = self.request("/account/bootstrap", {"password": PASSWORD})["data"]["token"]
-        self.headers = {"X-Actual-Token": token}
+        self.request("/account/bootstrap", {"password": PASSWORD})
+        self.log_in()
         self.budgets, self.current = set(), {}
 
-    def create_budget(self):
+    def log_in(self):
+        token = self.request("/account/login", {"password": PASSWORD})["data"]["token"]
+        self.credentials = {"X-Actual-Token": token}
+
+    def is_logged_in(self):
+        return self.request("/account/validate")["data"]["validated"]
+
+    def create_budget(self, data=b"opaque"):
         file = str(uuid.uuid4())
         headers = {
             "Content-Type": "application/encrypted-file",
@@ -48,7 +61,7 @@ class Actual(Application):
             "X-Actual-File-Id": file,
             "X-Actual-Format": "2",
         }
-        return file, self.request("/sync/upload-user-file", b"opaque", headers=headers)["groupId"]
+        return file, self.request("/sync/upload-user-file", data, headers=headers)["groupId"]
 
     def sync(self, budget, client=0, key=None):
         """Sends `key` as a message, which is opaque to the server. Returns the earlier keys."""
@@ -71,6 +84,12 @@ class Actual(Application):
 
     def read(self):
         return [key for budget in self.budgets for key in self.sync(budget)]
+
+    def upload(self, item, name, data):
+        return self.create_budget(data)[0]
+
+    def download(self, address):
+        return self.request("/sync/download-user-file", headers={"X-Actual-File-Id": address})
 
     def finish(self, keys):
         budget = self.create_budget()

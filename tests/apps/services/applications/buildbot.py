@@ -36,10 +36,14 @@ class Buildbot(Application):
     packages = (PyPI("buildbot==4.3.0", "buildbot-worker==4.3.0", "buildbot-www==4.3.0"),)
     # A master is named after its host and folder. With another name, a successor would wait for
     # ten minutes before it repeats an interrupted build.
-    installer = """buildbot create-master --relocatable . && echo '; m.name="ci"' >> buildbot.tac"""
-    command = "twistd --nodaemon --pidfile= --python=buildbot.tac"
-    databases = ("state.sqlite",)
-    shared = ("buildbot.tac",)
+    installer = (
+        "buildbot create-master --relocatable master"
+        """ && echo '; m.name="ci"' >> master/buildbot.tac"""
+    )
+    command = "twistd --nodaemon --pidfile= --rundir=master --python=buildbot.tac"
+    databases = ("master/state.sqlite",)
+    files = ("master",)
+    exclude = ("*.log", "master/workers")
     ready = "/api/v2/forceschedulers/force"
     writes = 3
 
@@ -48,8 +52,10 @@ class Buildbot(Application):
         self.headers = {"Accept": "application/json"}
 
     def configure(self, folder, port):
-        (folder / "master.cfg").write_text(CONFIGURATION.replace("PORT", str(port)))
         return {}
+
+    def create(self, folder):
+        (folder / "master/master.cfg").write_text(CONFIGURATION.replace("PORT", str(self.port)))
 
     def write(self, client, key):
         parameters = {"builderid": "1", "reason": key}

@@ -25,11 +25,10 @@ class CalibreWeb(Application):
     title = "Calibre-Web"
     language = "Python"
     instances = "No"
-    files = "the books and a key"
     packages = (PyPI("calibreweb==0.6.27"),)
     command = "cps -i 127.0.0.1 -o /dev/stdout"
     databases = ("config/", "library/metadata.db")
-    shared = ("config/.key", "library/*/*/*")
+    files = ("config", "library")
     ready = "/login"
     writes = 8
 
@@ -44,22 +43,29 @@ class CalibreWeb(Application):
         env = self.env | {"CALIBRE_DBPATH": str(folder / "config")}
         subprocess.run(["python", "-c", LIBRARY], cwd=folder, env=env, check=True)
 
-    def set_up(self):
+    def log_in(self):
         token = re.search(rb'name="csrf_token" value="(.+?)"', self.request("/login"))[1]
-        self.headers = {"X-CSRFToken": token.decode()}
+        self.credentials = {"X-CSRFToken": token.decode()}
         self.request("/login", form={"username": "admin", "password": "admin123"})
-        # The path is stored in app.db, so it must be right on every machine.
-        self.request("/admin/dbconfig", form={"config_calibre_dir": "library"})
+
+    def is_logged_in(self):
+        return b'id="logout"' in self.request("/me")
+
+    def set_up(self):
+        self.log_in()
+        # The path is stored in app.db, so it must be absolute and right on every machine.
+        self.request("/admin/dbconfig", form={"config_calibre_dir": "/proc/self/cwd/library"})
         settings = {"config_uploading": "on", "config_upload_formats": "txt"}
         self.request("/admin/ajaxconfig", form=settings)
         self.request("/shelf/create", form={"title": "Shelf"})
 
-    def write(self, client, key):
-        part = f'Content-Disposition: form-data; name="btn-upload"; filename="{key}.txt"'
-        body = f"--part\r\n{part}\r\n\r\nThe text of {key}.\r\n--part--\r\n".encode()
-        headers = {"Content-Type": "multipart/form-data; boundary=part"}
-        book = self.request("/upload", body, headers=headers)["location"].split("/")[-1]
+    def add_book(self, name, data):
+        book = self.send_file("/upload", "btn-upload", name, data)["location"].split("/")[-1]
         check(book, "the upload failed")
+        return book
+
+    def write(self, client, key):
+        book = self.add_book(f"{key}.txt", f"The text of {key}.".encode())
         self.request(f"/ajax/toggleread/{book}", b"")
         self.request(f"/shelf/add/1/{book}", b"", headers={"X-Requested-With": "XMLHttpRequest"})
 
@@ -68,3 +74,9 @@ class CalibreWeb(Application):
         books = self.request("/ajax/listbooks?limit=10000")["rows"]
         shelf = set(re.findall(r"key\d+x\d+", self.request("/simpleshelf/1").decode()))
         return [book["title"] for book in books if book["read_status"] and book["title"] in shelf]
+
+    def upload(self, item, name, data):
+        return f"/download/{self.add_book(name, data)}/txt"
+
+    def search(self, key):
+        return [book["title"] for book in self.request(f"/ajax/listbooks?search={key}")["rows"]]

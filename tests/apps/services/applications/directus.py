@@ -5,25 +5,20 @@ from common import check
 from ..application import PASSWORD, Application
 from ..packages import Npm
 
-TOKEN = "the-token-of-the-administrator"
+ADMIN = {"email": "admin@example.com", "password": PASSWORD}
 
 
 class Directus(Application):
     title = "Directus"
     language = "Node.js"
     instances = "Only with Redis"
-    files = "uploaded files"
     # Directus depends on a version of isolated-vm that is older than Node.js 24.
     packages = (Npm("directus@12.4.0", node="22.24.0", scripts=("isolated-vm",)),)
     installer = "directus bootstrap"
     command = "directus start"
     databases = ("data.db",)
-    shared = ("uploads/*",)
-    ready = "/users/me"
-
-    def __init__(self, home, env):
-        super().__init__(home, env)
-        self.headers = {"Authorization": f"Bearer {TOKEN}"}
+    files = ("uploads",)
+    ready = "/server/ping"
 
     def configure(self, folder, port):
         for name in "uploads", "extensions":
@@ -34,15 +29,22 @@ class Directus(Application):
             "DB_CLIENT": "sqlite3",
             "DB_FILENAME": "data.db",
             "SECRET": "a secret that is the same on all machines",
-            "ADMIN_EMAIL": "admin@example.com",
+            "ADMIN_EMAIL": ADMIN["email"],
             "ADMIN_PASSWORD": PASSWORD,
-            "ADMIN_TOKEN": TOKEN,
+            "TEMP_PATH": str(folder / "temp"),
             "TELEMETRY": "false",
             # Otherwise the server refuses requests while the test machine is busy.
             "PRESSURE_LIMITER_ENABLED": "false",
         }
 
+    def log_in(self):
+        self.request("/auth/login", ADMIN | {"mode": "session"})
+
+    def is_logged_in(self):
+        return self.request("/users/me")["data"]["email"] == ADMIN["email"]
+
     def set_up(self):
+        self.log_in()
         key = {"is_primary_key": True, "has_auto_increment": True}
         fields = [
             {"field": "id", "type": "integer", "schema": key},
@@ -57,6 +59,12 @@ class Directus(Application):
 
     def read(self):
         return [note["title"] for note in self.request("/items/notes?limit=-1")["data"]]
+
+    def upload(self, item, name, data):
+        return "/assets/" + self.send_file("/files", "file", name, data)["data"]["id"]
+
+    def search(self, key):
+        return [note["title"] for note in self.request(f"/items/notes?search={key}")["data"]]
 
     def finish(self, keys):
         # To change a column, Directus copies the table and drops the old one.

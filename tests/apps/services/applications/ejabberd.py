@@ -4,9 +4,9 @@ import base64
 import re
 import socket
 
-from common import check, free_addresses
+from common import check
 
-from ..application import CLIENTS, PASSWORD, Application
+from ..application import CLIENTS, PASSWORD, Application, free_port
 from ..packages import Debian
 
 CONFIGURATION = """
@@ -44,7 +44,7 @@ class Ejabberd(Application):
 
     def __init__(self, home, env):
         super().__init__(home, env)
-        self.xmpp = int(free_addresses(1)[0].split(":")[1])
+        self.xmpp = free_port()
 
     def configure(self, folder, port):
         (folder / "ejabberd.yml").write_text(CONFIGURATION.format(port=port, xmpp=self.xmpp))
@@ -86,6 +86,10 @@ class Ejabberd(Application):
             exchange(f"<iq type='set' id='1'><bind xmlns='{XMPP}-bind'/></iq>", "</iq>")
             query = f"<iq type='{kind}' id='2'><query xmlns='jabber:iq:roster'>{item}</query></iq>"
             return exchange(query, "</iq>" if kind == "get" else "type='result'")
+
+    def log_in(self):
+        """A session lasts only as long as its connection, so none can survive the kill."""
+        self.roster(0, "get")
 
     def write(self, client, key):
         self.roster(client, "set", f"<item jid='{key}@localhost'><group>Friends</group></item>")

@@ -25,7 +25,6 @@ class Gitea(Application):
     title = "Gitea"
     language = "Go"
     instances = "Only with a database server"
-    files = "the repositories and attachments"
     packages = (Conda("gitea=1.25.5"),)
     installer = (
         "gitea migrate && gitea admin user create --admin --username owner"
@@ -33,7 +32,7 @@ class Gitea(Application):
     )
     command = "gitea web"
     databases = ("gitea.db",)
-    shared = ("data/gitea-repositories/**/*",)
+    files = ("data",)
     ready = "/api/healthz"
     writes = 10
     refused = True

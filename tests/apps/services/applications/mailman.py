@@ -1,8 +1,8 @@
 """Mailman's core, through its REST API: several processes that share one database."""
 
-from common import check, free_addresses
+from common import check
 
-from ..application import CLIENTS, PASSWORD, Application, basic_authorization
+from ..application import CLIENTS, PASSWORD, Application, basic_authorization, free_port
 from ..packages import PyPI
 
 CONFIGURATION = """
@@ -26,18 +26,18 @@ class Mailman(Application):
     title = "Mailman"
     language = "Python"
     instances = "No"
-    files = "mail queues and held messages"
     # It needs the module nntplib, which Python 3.13 has removed, and fails with SQLAlchemy 2.1.
     packages = (PyPI("mailman==3.3.10", "sqlalchemy==2.0.59", python="3.11"),)
     # --force removes the lock file that a killed master leaves.
     command = "master --config mailman.cfg --force"
     databases = ("var/data/mailman.db",)
+    files = ("var",)
+    exclude = ("var/locks", "var/logs", "master.pid")
     ready = "/3.1/system/versions"
     writes = 8
 
     def configure(self, folder, port):
-        lmtp = free_addresses(1)[0].split(":")[1]
-        text = CONFIGURATION.format(folder=folder, port=port, password=PASSWORD, lmtp=lmtp)
+        text = CONFIGURATION.format(folder=folder, port=port, password=PASSWORD, lmtp=free_port())
         text += "".join(f"[runner.{name}]\nstart: no\n" for name in IDLE_RUNNERS.split())
         (folder / "mailman.cfg").write_text(text)
         self.headers = basic_authorization("restadmin", PASSWORD)
@@ -55,6 +55,10 @@ class Mailman(Application):
 
     def read(self):
         return [member["email"].split("@")[0] for member in self.request("/3.1/members")["entries"]]
+
+    def search(self, key):
+        found = self.request(f"/3.1/members/find?subscriber={key}@*").get("entries", [])
+        return [member["email"].split("@")[0] for member in found]
 
     def finish(self, keys):
         command = ["mailman", "--config", "mailman.cfg", "--run-as-root"]

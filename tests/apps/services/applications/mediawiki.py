@@ -7,11 +7,18 @@ from ..packages import Debian
 
 MODULES = "common opcache sqlite3 intl mbstring xml"
 EXTENSIONS = "pdo pdo_sqlite intl mbstring xml dom xmlreader ctype fileinfo iconv"
-# The installer writes its own machine's folder into the settings, which all machines share.
+# The installer writes its own machine's folder into the settings, and the machines' folders differ.
 INSTALLER = f"""
 php $WIKI/maintenance/install.php --dbtype sqlite --dbpath $PWD/data --dbname wiki
---confpath . --server http://127.0.0.1:$PORT --scriptpath '' --skins Vector
---pass {PASSWORD} Test Admin && sed "s|\\"$PWD|__DIR__ . \\"|" LocalSettings.php > settings.php
+--confpath $TMPDIR --server http://127.0.0.1:$PORT --scriptpath '' --skins Vector
+--pass {PASSWORD} Test Admin && mkdir -p config
+&& sed "s|\\"$PWD|dirname(__DIR__) . \\"|" $TMPDIR/LocalSettings.php > config/LocalSettings.php
+&& cat uploads.php >> config/LocalSettings.php
+"""
+UPLOADS = """
+$wgEnableUploads = true;
+$wgFileExtensions[] = "txt";
+$wgUploadDirectory = dirname(__DIR__) . "/images";
 """
 
 
@@ -19,16 +26,16 @@ class MediaWiki(Application):
     title = "MediaWiki"
     language = "PHP"
     instances = "Yes"
-    files = "uploads"
     packages = (
         Debian("mediawiki", "mediawiki-classes", *(f"php8.2-{name}" for name in MODULES.split())),
     )
     installer = INSTALLER.replace("\n", " ")
-    command = "sh -c 'MW_CONFIG_FILE=$PWD/settings.php exec php -S 127.0.0.1:$PORT -t $WIKI'"
+    command = "php -S 127.0.0.1:$PORT -t $WIKI"
     databases = ("data/",)
-    shared = ("settings.php",)
+    files = ("config", "images")
     ready = "/api.php?action=query&meta=siteinfo&format=json"
     writes = 8
+    indexes_late = True
 
     def configure(self, folder, port):
         root = self.home / "root"
@@ -37,7 +44,9 @@ class MediaWiki(Application):
         lines += [f"extension={name}" for name in EXTENSIONS.split()]
         (folder / "php").mkdir()
         (folder / "php/extensions.ini").write_text("\n".join(lines))
+        (folder / "uploads.php").write_text(UPLOADS)
         return {
+            "MW_CONFIG_FILE": str(folder / "config/LocalSettings.php"),
             "PORT": str(port),
             "WIKI": str(root / "usr/share/mediawiki"),
             "PHP_INI_SCAN_DIR": str(folder / "php"),
@@ -54,6 +63,12 @@ class MediaWiki(Application):
         return self.call("query", meta="tokens", type=kind)["tokens"][f"{kind}token"]
 
     def set_up(self):
+        self.log_in()
+
+    def is_logged_in(self):
+        return self.call("query", meta="userinfo")["userinfo"]["name"] == "Admin"
+
+    def log_in(self):
         login = self.call("login", lgname="Admin", lgpassword=PASSWORD, lgtoken=self.token("login"))
         check(login["result"] == "Success", f"login: {login}")
         self.edit_token = self.token("csrf")
@@ -70,8 +85,15 @@ class MediaWiki(Application):
     def typical_read(self):
         self.request("/index.php?title=Main_Page")
 
+    def upload(self, item, name, data):
+        form = {"action": "upload", "format": "json", "filename": name, "token": self.edit_token}
+        answer = self.send_file("/api.php", "file", name, data, form)
+        check(answer.get("upload", {}).get("result") == "Success", f"upload: {answer}")
+        return "/img_auth.php" + answer["upload"]["imageinfo"]["url"].split("/images")[1]
+
+    def search(self, key):
+        found = self.call("query", list="search", srsearch=key, srwhat="text")["search"]
+        return [page["title"].lower() for page in found]
+
     def finish(self, keys):
-        script = self.home / "root/usr/share/mediawiki/maintenance/runJobs.php"
-        self.machine.execute("php", script, "--conf", self.machine.folder / "settings.php")
-        found = self.call("query", list="search", srsearch=keys[0], srwhat="text")["search"]
-        check([page["title"].lower() for page in found] == keys[:1], f"the search found {found}")
+        self.machine.execute("php", self.home / "root/usr/share/mediawiki/maintenance/runJobs.php")

@@ -1,5 +1,6 @@
 """Payload, a content management system: `@libsql/client`, migrations and a value of 17 MiB."""
 
+import shutil
 import subprocess
 
 from common import check
@@ -7,6 +8,7 @@ from common import check
 from ..application import PASSWORD, Application
 from ..packages import Npm
 
+ADMIN = {"email": "admin@example.test", "password": PASSWORD}
 CONFIGURATION = """
 import { sqliteAdapter } from "@payloadcms/db-sqlite";
 import { buildConfig } from "payload";
@@ -27,6 +29,7 @@ export default buildConfig({
       ],
     },
     { slug: "texts", fields: [{ name: "text", type: "textarea" }] },
+    { slug: "media", upload: true, fields: [] },
   ],
 });
 """
@@ -43,7 +46,7 @@ createServer(async (incoming, outgoing) => {
   const request = new Request(`http://${headers.host}${url}`, options);
   const response = await handleEndpoints({ config, request });
   outgoing.writeHead(response.status, Object.fromEntries(response.headers));
-  outgoing.end(await response.text());
+  outgoing.end(Buffer.from(await response.arrayBuffer()));
 }).listen(process.env.PORT, "127.0.0.1");
 """
 
@@ -52,28 +55,37 @@ class Payload(Application):
     title = "Payload"
     language = "Node.js"
     instances = "Yes"
-    files = "uploads, if a collection has them"
     packages = (Npm("payload@3.90.2", "@payloadcms/db-sqlite@3.90.2"),)
     command = "node server.js"
     before = "payload migrate"
     databases = ("payload.db",)
+    files = ("media",)
     ready = "/api/users/init"
+    # The folder in which the migrations were generated. They are code, so each machine gets a copy.
+    migrations = None
 
     def configure(self, folder, port):
         (folder / "payload.config.js").write_text(CONFIGURATION)
         (folder / "server.js").write_text(SERVER)
-        (folder / "migrations").symlink_to("../migrations")
         env = {"NODE_ENV": "production", "PAYLOAD_CONFIG_PATH": "payload.config.js"}
-        if not (folder / "migrations").exists():
-            (folder / "migrations").resolve().mkdir()
+        if self.migrations:
+            shutil.copytree(self.migrations, folder / "migrations")
+        else:
+            self.migrations = folder / "migrations"
             command = ["payload", "migrate:create", "initial"]
             subprocess.run(command, cwd=folder, env=self.env | env, check=True, capture_output=True)
         return env | {"PORT": str(port)}
 
     def set_up(self):
-        user = {"email": "admin@example.test", "password": PASSWORD}
-        token = self.request("/api/users/first-register", user)["token"]
-        self.headers = {"Authorization": f"JWT {token}"}
+        self.request("/api/users/first-register", ADMIN)
+        self.log_in()
+
+    def log_in(self):
+        token = self.request("/api/users/login", ADMIN)["token"]
+        self.credentials = {"Authorization": f"JWT {token}"}
+
+    def is_logged_in(self):
+        return self.request("/api/users/me")["user"] is not None
 
     def write(self, client, key):
         post = self.request("/api/posts", {"title": key})["doc"]
@@ -82,6 +94,13 @@ class Payload(Application):
     def read(self):
         posts = self.request("/api/posts?pagination=false&limit=0")["docs"]
         return [tag["tag"] for post in posts for tag in post["tags"]]
+
+    def upload(self, item, name, data):
+        return self.send_file("/api/media", "file", name, data)["doc"]["url"]
+
+    def search(self, key):
+        posts = self.request(f"/api/posts?where[title][like]={key}&limit=0")["docs"]
+        return [post["title"] for post in posts]
 
     def finish(self, keys):
         text = "0123456789abcdef" * (17 << 16)

@@ -9,6 +9,10 @@ from ..packages import Npm
 API, COLLECTION = "/xrpc/com.atproto", "app.bsky.feed.post"
 
 
+def bearer(token):
+    return {"Authorization": f"Bearer {token}"}
+
+
 class Directory(BaseHTTPRequestHandler):
     """Stands for the public directory in which the server registers each new identity."""
 
@@ -25,11 +29,10 @@ class Pds(Application):
     title = "Bluesky PDS"
     language = "Node.js"
     instances = "No"
-    files = "blobs and each account's key"
     packages = (Npm("@atproto/pds@0.5.35"),)
     command = "node server.js"
     databases = ("data/",)
-    shared = ("data/actors/*/*/key",)
+    files = ("data", "blobs")
     ready = "/xrpc/_health"
 
     def __init__(self, *arguments):
@@ -57,14 +60,28 @@ class Pds(Application):
 
     def create_account(self, name):
         user = {"handle": f"{name}.pds.test", "email": f"{name}@example.com", "password": PASSWORD}
-        account = self.request(f"{API}.server.createAccount", user)
+        # The server refuses this request from a client that is logged in.
+        account = self.request(f"{API}.server.createAccount", user, headers={"Authorization": ""})
         return account["did"], account["accessJwt"]
 
-    def post(self, account, text):
+    def set_up(self):
+        self.create_account("annabel")
+        self.log_in()
+
+    def log_in(self):
+        user = {"identifier": "annabel.pds.test", "password": PASSWORD}
+        self.credentials = bearer(self.request(f"{API}.server.createSession", user)["accessJwt"])
+
+    def is_logged_in(self):
+        return self.request(f"{API}.server.getSession")["handle"] == "annabel.pds.test"
+
+    def create_record(self, account, collection, record):
         did, token = account
-        record = {"$type": COLLECTION, "text": text, "createdAt": "2026-01-01T00:00:00Z"}
-        body = {"repo": did, "collection": COLLECTION, "record": record}
-        self.request(f"{API}.repo.createRecord", body, headers={"Authorization": f"Bearer {token}"})
+        body = {"repo": did, "collection": collection, "record": record | {"$type": collection}}
+        self.request(f"{API}.repo.createRecord", body, headers=bearer(token))
+
+    def post(self, account, text):
+        self.create_record(account, COLLECTION, {"text": text, "createdAt": "2026-01-01T00:00:00Z"})
 
     def write(self, client, key):
         # Every tenth write starts a new account.
@@ -72,6 +89,15 @@ class Pds(Application):
             self.current[client] = self.create_account(key)
             self.accounts.add(self.current[client])
         self.post(self.current[client], key)
+        return self.current[client]
+
+    def upload(self, item, name, data):
+        did, token = item
+        headers = bearer(token) | {"Content-Type": "text/plain"}
+        blob = self.request(f"{API}.repo.uploadBlob", data, headers=headers)["blob"]
+        # The server keeps a blob once a record refers to it.
+        self.create_record(item, "test.example.file", {"file": blob})
+        return f"{API}.sync.getBlob?did={did}&cid={blob['ref']['$link']}"
 
     def read(self):
         path = f"{API}.repo.listRecords?collection={COLLECTION}&repo="

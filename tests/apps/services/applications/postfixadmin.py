@@ -2,12 +2,11 @@
 
 import re
 import shutil
-import urllib.request
 from copy import copy
 
 from common import check
 
-from ..application import PASSWORD, Application
+from ..application import PASSWORD, Application, create_opener
 from ..packages import Debian
 
 PHP_PACKAGES = "cgi", "common", "mbstring", "sqlite3"
@@ -45,7 +44,6 @@ class PostfixAdmin(Application):
     title = "PostfixAdmin"
     language = "PHP"
     instances = "Yes"
-    files = "the sessions"
     packages = (Debian("postfixadmin", "lighttpd", *(f"php8.2-{n}" for n in PHP_PACKAGES)),)
     installer = (
         "touch postfix.db && php site/public/upgrade.php"
@@ -56,7 +54,8 @@ class PostfixAdmin(Application):
     before = "rm -f php.socket-0"
     command = "lighttpd -D -f lighttpd.conf"
     databases = ("postfix.db",)
-    ready = "/users/login.php"
+    files = ("sessions",)
+    ready = "/main.php"
     writes = 10
 
     def configure(self, folder, port):
@@ -71,14 +70,20 @@ class PostfixAdmin(Application):
         return {"PATH": f"{usr}/sbin:{self.env['PATH']}", "PHP_INI_SCAN_DIR": str(folder / "php")}
 
     def log_in(self):
-        """Returns a client with a new session, because a kill can leave a session's file empty."""
+        self.submit("/login.php", {"fUsername": "admin@example.com", "fPassword": PASSWORD})
+
+    def is_logged_in(self):
+        return b'name="fPassword"' not in self.request("/main.php")
+
+    def new_session(self):
+        """Returns another client, because a kill can empty the file of a session that is in use."""
         session = copy(self)
-        handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor()
-        session.opener = urllib.request.build_opener(*handlers)
-        session.submit("/login.php", {"fUsername": "admin@example.com", "fPassword": PASSWORD})
+        session.opener = create_opener()
+        session.log_in()
         return session
 
     def set_up(self):
+        self.log_in()
         self.add("domain", domain="example.com", aliases=0, mailboxes=0, password_expiry=365)
 
     def submit(self, path, form):
@@ -88,12 +93,15 @@ class PostfixAdmin(Application):
 
     def add(self, table, **values):
         form = {f"value[{name}]": value for name, value in (values | {"active": 1}).items()}
-        page = self.log_in().submit(f"/edit.php?table={table}", form)
+        page = self.new_session().submit(f"/edit.php?table={table}", form)
         check(re.search("has been (added|created)", page), f"no {table} was added\n{page[-2000:]}")
 
     def write(self, client, key):
         self.add("alias", localpart=key, domain="example.com", goto="to@example.org")
 
     def read(self):
-        table = self.log_in().request("/list.php?table=alias&output=csv").decode()
+        return self.search("key")
+
+    def search(self, key):
+        table = self.request(f"/list.php?table=alias&output=csv&search[_]={key}").decode()
         return re.findall(r"^(key\w+)@example.com", table, re.MULTILINE)

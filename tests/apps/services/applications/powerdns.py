@@ -5,9 +5,9 @@ import shutil
 import socket
 import struct
 
-from common import check, free_addresses
+from common import check
 
-from ..application import Application
+from ..application import Application, free_port
 from ..packages import Debian
 
 ZONES = "/api/v1/servers/localhost/zones"
@@ -42,7 +42,7 @@ class PowerDns(Application):
     def __init__(self, home, env):
         super().__init__(home, env)
         self.headers = {"X-API-Key": "key"}
-        self.dns = int(free_addresses(1)[0].split(":")[1])
+        self.dns = free_port()
 
     def configure(self, folder, port):
         usr = self.home / "root/usr"
@@ -80,6 +80,10 @@ class PowerDns(Application):
     def read(self):
         zone = self.ask((QUERY, 1, 0, 0, 0), ZONE + struct.pack("!HH", AXFR, 1))
         return [key.decode() for key in re.findall(rb"<(key\d+x\d+)>", zone)]
+
+    def search(self, key):
+        records = self.request(f"/api/v1/servers/localhost/search-data?q={key}.*")
+        return [record["name"].split(".")[0] for record in records]
 
 
 def counted(text):

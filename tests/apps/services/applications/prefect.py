@@ -69,3 +69,7 @@ class Prefect(Application):
         logged = {line["message"] for line in self.find("logs")}
         runs = [run for run in self.find("flow_runs") if run["state_type"] == "COMPLETED"]
         return [run["name"] for run in runs if run["name"] in logged]
+
+    def search(self, key):
+        runs = self.request("/api/flow_runs/filter", {"flow_runs": {"name": {"like_": key}}})
+        return [run["name"] for run in runs]

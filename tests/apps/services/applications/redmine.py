@@ -2,8 +2,7 @@
 
 import json
 import re
-
-from common import check
+import subprocess
 
 from ..application import PASSWORD, Application, basic_authorization
 from ..packages import Debian
@@ -15,11 +14,11 @@ class Redmine(Application):
     title = "Redmine"
     language = "Ruby"
     instances = "Yes"
-    files = "attachments"
     packages = (Debian("redmine", "redmine-sqlite", "puma"),)
     installer = "(cd $REDMINE && rake db:migrate && rake redmine:load_default_data)"
-    command = "sh -c 'exec puma --dir $REDMINE --threads 1 --bind tcp://127.0.0.1:$PORT'"
+    command = "puma --dir $REDMINE --threads 1 --bind tcp://127.0.0.1:$PORT"
     databases = ("redmine.db",)
+    files = ("files",)
     ready = "/login"
     writes = 8
 
@@ -28,7 +27,7 @@ class Redmine(Application):
         redmine = root / "usr/share/redmine"
         (redmine / "Gemfile.local").write_text('gem "puma"\ngem "sqlite3"\n')
         # Debian's Redmine keeps the files of each instance in a folder of its own.
-        instance = redmine / "instances" / f"{folder.parent.name}-{folder.name}"
+        instance = redmine / "instances" / "-".join(folder.parts[-3:-1])
         instance.parent.resolve().mkdir(parents=True, exist_ok=True)
         instance.unlink(missing_ok=True)
         instance.symlink_to(folder)
@@ -40,31 +39,47 @@ class Redmine(Application):
         def paths(*patterns):
             return ":".join(str(path) for pattern in patterns for path in root.glob(pattern))
 
-        return {
+        env = {
             "PORT": str(port),
             "REDMINE": str(redmine),
             "REDMINE_INSTANCE": instance.name,
             "REDMINE_LANG": "en",
+            "SCHEMA": str(folder / "schema.rb"),
             "RAILS_ENV": "production",
             # The final colon adds the gems of this machine.
             "GEM_PATH": paths(f"usr/share/{GEMS}", f"usr/lib/*/{GEMS}") + ":",
             "RUBYLIB": paths("usr/lib/ruby/vendor_ruby", "usr/lib/*/ruby/vendor_ruby/*"),
         }
+        # The package's maintainer script would write Gemfile.lock.
+        if not (redmine / "Gemfile.lock").exists():
+            command = ["ruby", "-e", "require 'bundler/setup'"]
+            subprocess.run(command, cwd=redmine, env=self.env | env, check=True)
+        return env
 
     def submit(self, page, path, form):
         token = re.search(r'name="csrf-token" content="(.+?)"', self.request(page).decode())[1]
         self.request(path, form=form | {"authenticity_token": token})
+
+    def log_in(self):
+        self.submit("/login", "/login", {"username": "admin", "password": PASSWORD})
+
+    def is_logged_in(self):
+        # Redmine takes the password in the headers only for the routes of its API.
+        return b'href="/logout"' in self.request("/")
 
     def set_up(self):
         self.submit("/login", "/login", {"username": "admin", "password": "admin"})
         new = {"new_password": PASSWORD, "new_password_confirmation": PASSWORD}
         self.submit("/my/password", "/my/password", new | {"password": "admin"})
         self.submit("/settings", "/settings/edit", {"settings[rest_api_enabled]": "1"})
+        self.forget_session()
+        self.log_in()
         self.headers = basic_authorization("admin", PASSWORD)
         self.request("/projects.json", {"project": {"name": "Test", "identifier": "test"}})
 
     def write(self, client, key):
-        self.request("/issues.json", {"issue": {"project_id": "test", "subject": key}})
+        issue = {"project_id": "test", "subject": key}
+        return self.request("/issues.json", {"issue": issue})["issue"]["id"]
 
     def read(self):
         issues = []
@@ -72,6 +87,12 @@ class Redmine(Application):
             issues += page
         return [issue["subject"] for issue in issues]
 
-    def finish(self, keys):
-        found = self.request(f"/search.json?q={keys[0]}")["results"]
-        check(any(result["title"].endswith(keys[0]) for result in found), "the search failed")
+    def upload(self, item, name, data):
+        headers = {"Content-Type": "application/octet-stream"}
+        upload = self.request(f"/uploads.json?filename={name}", data, headers=headers)["upload"]
+        self.request(f"/issues/{item}.json", {"issue": {"uploads": [upload]}}, method="PUT")
+        return f"/attachments/download/{upload['id']}/{name}"
+
+    def search(self, key):
+        found = self.request(f"/search.json?q={key}&limit=100")["results"]
+        return [result["title"].split()[-1] for result in found]

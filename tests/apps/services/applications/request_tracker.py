@@ -1,5 +1,6 @@
 """Request Tracker: several Perl processes create tickets, each in a long transaction."""
 
+import base64
 import itertools
 
 from common import check
@@ -16,7 +17,7 @@ Set($WebPath, "");
 Set($DatabaseType, "SQLite");
 Set($DatabaseName, "{folder}/rt.db");
 Set($MasonDataDir, "{folder}/mason");
-Set($MasonSessionDir, "{folder}");
+Set($MasonSessionDir, "{folder}/sessions");
 Set($BcryptCost, 4);
 Set($MailCommand, "testfile");
 Set($LogToSyslog, undef);
@@ -34,6 +35,7 @@ class RequestTracker(Application):
     installer = "rt-setup-database-5 --action init --skip-create"
     command = "rt-server --host 127.0.0.1 --max-workers 4"
     databases = ("rt.db",)
+    files = ("sessions",)
     ready = "/REST/2.0/queue/General"
     writes = 3
 
@@ -48,6 +50,7 @@ class RequestTracker(Application):
         rt = usr / "share/request-tracker5"
         paths = (rt / "lib/RT/Generated.pm").read_text().replace("= '/", f"= '{usr.parent}/")
         (folder / "RT").mkdir()
+        (folder / "sessions").mkdir()
         (folder / "RT/Generated.pm").write_text(paths)
         modules = [folder, rt / "lib", usr / "share/perl5", *usr.glob("lib/*/perl5/5.*")]
         return {
@@ -55,6 +58,16 @@ class RequestTracker(Application):
             "PERL5LIB": ":".join(map(str, modules)),
             "RT_SITE_CONFIG": str(settings),
         }
+
+    def set_up(self):
+        self.log_in()
+
+    def log_in(self):
+        self.request("/NoAuth/Login.html", form={"user": "root", "pass": "password"})
+
+    def is_logged_in(self):
+        # Only the REST API takes the password in the headers.
+        return b"/NoAuth/Logout.html" in self.request("/")
 
     def write(self, client, key):
         ticket = {"Queue": "General", "Subject": key, "Requestor": f"user{client}@example.com"}
@@ -64,6 +77,22 @@ class RequestTracker(Application):
             f"/REST/2.0/ticket/{number}/correspond", text | {"Status": "resolved"}
         )
         check(any("resolved" in line for line in answer), f"the ticket is not resolved\n{answer}")
+        return number
+
+    def upload(self, item, name, data):
+        file = {"FileName": name, "FileType": "application/octet-stream"}
+        file["FileContent"] = base64.b64encode(data).decode()
+        comment = {"Content": "A file.", "ContentType": "text/plain", "Attachments": [file]}
+        self.request(f"/REST/2.0/ticket/{item}/comment", comment)
+        return f"/REST/2.0/ticket/{item}/attachments?fields=Filename"
+
+    def download(self, address):
+        [file] = [part for part in self.request(address)["items"] if part["Filename"]]
+        return base64.b64decode(self.request(f"/REST/2.0/attachment/{file['id']}")["Content"])
+
+    def search(self, key):
+        found = self.request(f"/REST/2.0/tickets?simple=1&query=any+{key}&fields=Subject")["items"]
+        return [ticket["Subject"] for ticket in found]
 
     def read(self):
         keys, search = [], "query=Status='resolved'&fields=Subject&per_page=100"

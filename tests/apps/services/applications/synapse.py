@@ -16,10 +16,10 @@ class Synapse(Application):
     title = "Synapse"
     language = "Python"
     instances = "Only with PostgreSQL and Redis"
-    files = "uploaded media"
     packages = (PyPI("matrix-synapse==1.163.2"),)
     command = "synapse_homeserver --config-path homeserver.yaml"
     databases = ("homeserver.db",)
+    files = ("media_store",)
     ready = "/_matrix/client/versions"
 
     def configure(self, folder, port):
@@ -65,9 +65,17 @@ class Synapse(Application):
                 return texts
             position = f"&from={page['end']}"
 
+    def log_in(self):
+        user = {"identifier": {"type": "m.id.user", "user": "user0"}, "password": PASSWORD}
+        token = self.request(f"{API}/login", user | {"type": "m.login.password"})["access_token"]
+        self.credentials = {"Authorization": f"Bearer {token}"}
+
+    def is_logged_in(self):
+        return self.request(f"{API}/account/whoami")["user_id"] == "@user0:example.test"
+
     def set_up(self):
         self.users = [self.register(f"user{number}") for number in range(CLIENTS)]
-        self.headers = self.users[0]
+        self.log_in()
         self.room = self.create_room()
         for user in self.users[1:]:
             self.request(f"{API}/join/{self.room}", {}, headers=user)
@@ -81,12 +89,18 @@ class Synapse(Application):
     def typical_read(self):
         self.request(f"{API}/rooms/{self.room}/messages?dir=b&limit=20")
 
-    def finish(self, keys):
-        query = {"room_events": {"search_term": keys[0], "order_by": "rank"}}
+    def upload(self, item, name, data):
+        path, headers = f"/_matrix/media/v3/upload?filename={name}", {"Content-Type": "text/plain"}
+        address = self.request(path, data, headers=headers)["content_uri"]
+        return address.replace("mxc://", "/_matrix/client/v1/media/download/")
+
+    def search(self, key):
+        query = {"room_events": {"search_term": key, "order_by": "rank", "filter": {"limit": 100}}}
         found = self.request(f"{API}/search", {"search_categories": query})
         results = found["search_categories"]["room_events"]["results"]
-        check(keys[0] in [r["result"]["content"]["body"] for r in results], "the search failed")
+        return [result["result"]["content"]["body"] for result in results]
 
+    def finish(self, keys):
         room = self.create_room()
         events = [self.send(room, f"old{number}") for number in range(5)]
         options = {"purge_up_to_event_id": events[-1], "delete_local_events": True}

@@ -1,11 +1,13 @@
 """Trac, a wiki and issue tracker: both of its backup commands copy the live file."""
 
+import base64
 import csv
+import hashlib
 import re
 
 from common import check
 
-from ..application import Application
+from ..application import PASSWORD, Application, basic_authorization
 from ..packages import PyPI
 
 # `trac-admin upgrade` makes its backup only if something needs an upgrade, as a new plugin does.
@@ -29,29 +31,50 @@ class Trac(Application):
     title = "Trac"
     language = "Python"
     instances = "Yes"
-    files = "attachments and `trac.ini`"
     # Trac imports pkg_resources, which later versions of setuptools lack.
     packages = (PyPI("trac==1.6", "setuptools==80.9.0"),)
     installer = (
         "trac-admin trac initenv Test sqlite:db/trac.db"
-        " && trac-admin trac permission add anonymous TICKET_CREATE"
+        " && trac-admin trac permission add admin TRAC_ADMIN"
     )
-    command = "sh -c 'exec tracd --single-env --hostname 127.0.0.1 --port $PORT trac'"
+    command = (
+        "tracd --single-env --basic-auth '*,users,Trac' --hostname 127.0.0.1 --port $PORT trac"
+    )
     # With a pattern, the node's directory is outside `trac`, which must be empty for initenv.
     databases = ("*/db/trac.db",)
-    shared = ("trac/VERSION", "trac/conf/*", "trac/log/*")
+    files = ("trac",)
+    exclude = ("trac.log",)
     writes = 10
 
     def configure(self, folder, port):
+        digest = base64.b64encode(hashlib.sha1(PASSWORD.encode()).digest()).decode()
+        (folder / "users").write_text(f"admin:{{SHA}}{digest}\n")
         return {"PORT": str(port)}
 
-    def set_up(self):
+    def log_in(self):
+        self.request("/login", headers=basic_authorization("admin", PASSWORD))
         page = self.request("/newticket").decode()
-        self.token = re.search(r'name="__FORM_TOKEN" value="(\w+)"', page)[1]
+        self.form = {"__FORM_TOKEN": re.search(r'name="__FORM_TOKEN" value="(\w+)"', page)[1]}
+
+    def is_logged_in(self):
+        return b"logged in as" in self.request("/")
+
+    def set_up(self):
+        self.log_in()
 
     def write(self, client, key):
         ticket = {"field_summary": key, "field_reporter": f"user{client}", "submit": "Create"}
-        self.request("/newticket", form=ticket | {"__FORM_TOKEN": self.token})
+        page = self.request("/newticket", form=ticket | self.form).decode()
+        return re.search(r"<title>\s*#(\d+)", page)[1]
+
+    def upload(self, item, name, data):
+        form = self.form | {"action": "new", "realm": "ticket", "id": item}
+        self.send_file(f"/attachment/ticket/{item}/", "attachment", name, data, form)
+        return f"/raw-attachment/ticket/{item}/{name}"
+
+    def search(self, key):
+        page = self.request(f"/search?q={key}&ticket=on&noquickjump=1").decode()
+        return re.findall(r"defect: (key\w+)", page)
 
     def read(self):
         table = self.request("/query?format=csv&max=0&col=summary&status=!closed")

@@ -1,6 +1,7 @@
 """Waline, a comment server: an existing file whose columns default to the local time."""
 
 import contextlib
+import shutil
 import sqlite3
 
 from common import check
@@ -8,6 +9,7 @@ from common import check
 from ..application import CLIENTS, PASSWORD, Application
 from ..packages import Npm
 
+ADMIN = {"email": "admin@example.test", "password": PASSWORD}
 # Waline's users download a file with these tables. The package does not contain it.
 NOW = "DATETIME DEFAULT (datetime('now', 'localtime'))"
 TABLES = {
@@ -23,11 +25,13 @@ class Waline(Application):
     language = "Node.js"
     instances = "Yes"
     packages = (Npm("@waline/vercel@1.39.3"),)
-    command = "sh -c 'exec node ../../../node_modules/@waline/vercel/vanilla.js $PORT'"
+    command = "node waline/vanilla.js $PORT"
     databases = ("data/waline.sqlite",)
     ready = "/api/comment?path=/0"
 
     def configure(self, folder, port):
+        # Waline writes a dump of its settings beside its code, so each machine has a copy of that.
+        shutil.copytree(self.home / "node_modules/@waline/vercel", folder / "waline")
         return {
             "PORT": str(port),
             "SQLITE_PATH": str(folder / "data"),
@@ -52,9 +56,14 @@ class Waline(Application):
         return answer.get("data")
 
     def set_up(self):
-        user = {"display_name": "admin", "email": "admin@example.test", "password": PASSWORD}
-        self.call("user", user)
-        self.headers = {"Authorization": f"Bearer {self.call('token', user)['token']}"}
+        self.call("user", ADMIN | {"display_name": "admin"})
+        self.log_in()
+
+    def log_in(self):
+        self.credentials = {"Authorization": f"Bearer {self.call('token', ADMIN)['token']}"}
+
+    def is_logged_in(self):
+        return self.call("token").get("email") == ADMIN["email"]
 
     def write(self, client, key):
         self.call("comment", {"comment": key, "nick": "admin", "url": f"/{client}", "ua": "test"})
@@ -67,3 +76,7 @@ class Waline(Application):
             for page in range(self.call(path)["totalPages"]):
                 keys += [c["orig"] for c in self.call(f"{path}&page={page + 1}")["data"]]
         return keys
+
+    def search(self, key):
+        found = self.call(f"comment?type=list&keyword={key}&pageSize=100")["data"]
+        return [comment["orig"] for comment in found]
