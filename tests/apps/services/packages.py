@@ -85,7 +85,7 @@ class Npm(Packages):
 
 
 class Pnpm(Npm):
-    """One package from npm that is a project with a lock file for pnpm. It is unpacked in `home`."""
+    """One package from npm that has a lock file for pnpm. It is unpacked in `home`."""
 
     def __init__(self, name, pnpm):
         super().__init__(name)

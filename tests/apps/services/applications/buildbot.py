@@ -40,7 +40,7 @@ class Buildbot(Application):
         "buildbot create-master --relocatable master"
         """ && echo '; m.name="ci"' >> master/buildbot.tac"""
     )
-    command = "twistd --nodaemon --pidfile= --rundir=master --python=buildbot.tac"
+    command = "env -C master twistd --nodaemon --pidfile= --python=buildbot.tac"
     databases = ("master/state.sqlite",)
     files = ("master",)
     exclude = ("*.log", "master/workers")

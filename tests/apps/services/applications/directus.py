@@ -31,7 +31,7 @@ class Directus(Application):
             "SECRET": "a secret that is the same on all machines",
             "ADMIN_EMAIL": ADMIN["email"],
             "ADMIN_PASSWORD": PASSWORD,
-            "TEMP_PATH": str(folder / "temp"),
+            "CACHE_DIR": str(folder / "cache"),
             "TELEMETRY": "false",
             # Otherwise the server refuses requests while the test machine is busy.
             "PRESSURE_LIMITER_ENABLED": "false",
