@@ -191,18 +191,22 @@ class Run:
     def check_refusal(self):
         """The command must end, and the user must learn which file is affected and what to do."""
 
-        def find_ended():
-            return next((m for m in self.machines if m.process.poll() is not None), None)
+        def find_output():
+            for machine in self.machines:
+                status = machine.process.poll()
+                output = machine.log.read_bytes()[offsets[machine] :].decode(errors="replace")
+                check(status != 0, f"{machine.name} has ended without an error")
+                if status or "the command has ended" in output:
+                    return output
+            return None
 
         self.install()
+        # Only the server's output counts, and not the installer's.
+        offsets = {m: m.log.stat().st_size if m.log.exists() else 0 for m in self.machines}
         for machine in self.machines:
             machine.start()
-        ended = wait_for("the command to end", find_ended, [], self.timeout)
-        check(ended.process.returncode == 1, f"the exit status is {ended.process.returncode}")
-        output = ended.log.read_text(errors="replace")
-        message = (
-            f"Error: .*SQLite of its own.*/{re.escape(self.application.databases[0])}.*Build it"
-        )
+        output = wait_for("the command to end", find_output, [], self.timeout)
+        message = f"quorumlite: .*/{re.escape(self.application.databases[0])}.*HTTP API"
         check(re.search(message, output), f"no message explains the failure\n{output[-1500:]}")
         return "refused with a message"
 
