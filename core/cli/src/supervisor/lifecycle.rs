@@ -255,8 +255,11 @@ impl Backoff {
         self.failures += 1;
         let ran = ran.as_secs_f64();
         let pause = pause.as_secs();
-        say(format!("standby: {reason} after {ran:.1} s; it may run here again in {pause} s"))
-            .await;
+        say(format!(
+            "standby: {reason}. This attempt has lasted {ran:.1} s, and the command may run here \
+             again in {pause} s"
+        ))
+        .await;
         if self.failures > 1 && !std::mem::replace(&mut self.has_hinted, true) {
             say("warning: the command keeps ending or failing to start, and is retried for as \
                  long as `run` lives. The output above should say why. If it is meant to end, as \

@@ -75,7 +75,7 @@ pub(super) struct Batch<'a> {
     /// The names that this pass has yet to examine.
     pub(super) pending: BTreeMap<Slot, Suspicion>,
     /// The names whose folders were not at their paths.
-    displaced: BTreeMap<Slot, Suspicion>,
+    pub(super) displaced: BTreeMap<Slot, Suspicion>,
 
     /// The files that this pass has read.
     pub(super) read: HashSet<Id>,

@@ -35,6 +35,8 @@ struct Name<'a> {
 enum Obstacle {
     /// It has another kind of file by now.
     Replaced,
+    /// It is not where the tree says, and must be examined once the tree has caught up.
+    Displaced,
     /// It is left as it is in the tree, and the user is told this reason.
     Skipped(String),
     /// The whole batch fails.
@@ -73,7 +75,7 @@ impl Batch<'_> {
         });
         scanned.map_err(|obstacle| match obstacle {
             Obstacle::Failure(error) => error,
-            Obstacle::Replaced => lost(&directory.path),
+            Obstacle::Replaced | Obstacle::Displaced => lost(&directory.path),
             Obstacle::Skipped(reason) => {
                 cannot("replicate", &directory.path)(io::Error::other(reason))
             }
@@ -146,6 +148,7 @@ impl Batch<'_> {
         match self.examine_name(name, suspicion, skipped_before.is_some()) {
             Ok(()) => {}
             Err(Obstacle::Replaced) => self.note_empty(name),
+            Err(Obstacle::Displaced) => _ = self.displaced.insert(slot(), suspicion),
             Err(Obstacle::Skipped(reason)) => skip_reason = Some(reason),
             Err(Obstacle::Failure(error)) => return Err(error),
         }
@@ -310,10 +313,13 @@ impl Batch<'_> {
 
     /// Whether the name of the entry `id` leads to the file `stat`.
     fn is_in_place(&self, id: Id, stat: &Stat) -> bool {
-        let find = || {
-            let entry = self.replica.tree.lineage(id)?.pop()?;
-            self.open_if_in_place(entry.parent)?.stat_of(&entry.name).ok()?
-        };
+        let entry = self.replica.tree.lineage(id).and_then(|mut lineage| lineage.pop());
+        entry.is_some_and(|entry| self.has_name(entry.parent, &entry.name, stat))
+    }
+
+    /// Whether the path of `folder` and then `name` lead to the file `stat`.
+    fn has_name(&self, folder: Id, name: &OsStr, stat: &Stat) -> bool {
+        let find = || self.open_if_in_place(folder)?.stat_of(name).ok()?;
         find().is_some_and(|found| found.is_same_file(stat))
     }
 
@@ -357,6 +363,10 @@ impl Batch<'_> {
         if let Some(id) = known.filter(|id| Some(*id) != present)
             && (lineage.iter().any(|above| above.id == id) || self.is_in_place(id, &directory.stat))
         {
+            // It also looks like that if one of the folders has moved since it was opened.
+            if !self.has_name(name.folder, name.name, &directory.stat) {
+                return Err(Obstacle::Displaced);
+            }
             return Err(Obstacle::Skipped(
                 "the same folder is also at another path. --exclude one".to_owned(),
             ));
