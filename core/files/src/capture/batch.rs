@@ -170,6 +170,11 @@ impl<'a> Batch<'a> {
         for id in self.detached.keys().flat_map(|top| self.replica.tree.subtree(*top)) {
             self.watched.watch(id).inspect(|watch| trail.note_missing(*watch));
         }
+        let tree = &self.replica.tree;
+        let mut detached = self.detached.keys().filter_map(|id| tree.get(*id));
+        if detached.any(|entry| tree.child(entry.parent, &entry.name).is_none()) {
+            trail.note_deletion();
+        }
         let watches = trail.folders();
         if watches.is_empty() {
             return Vec::new();

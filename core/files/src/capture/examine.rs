@@ -106,7 +106,7 @@ impl Batch<'_> {
         suspicion: Suspicion,
     ) -> Result<(), Obstacle> {
         self.events.stop_ignoring(watch, None);
-        self.trail.note_listed(watch);
+        self.trail.note_listed(watch, self.events.count());
         let mut names = directory.list()?;
         let is_unlisted = |entry: &&Entry| names.binary_search(&entry.name).is_err();
         let unlisted: Vec<_> = self

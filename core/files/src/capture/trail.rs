@@ -8,10 +8,12 @@
 //! - After a rename, the new name is a lead.
 //! - A file that is deleted may have been copied or linked first, which no event says. So each name
 //!   that was written since the batch's own events, and exists at that moment, is a lead.
-//! - The same goes for a file that moves into a new folder, which has no watch yet. The batch that adds
-//!   the watch must look for all such files, because a later one cannot know that they were there.
-//! - A folder that was not found may be in such a new folder. What moves into it then may be that very
-//!   folder, which it has left unseen. So that, too, makes all written names leads.
+//! - The same goes for a file that moves out of sight, because a new folder has no watch yet.
+//! - A file can leave a new folder without any event. So each name that was written before that folder
+//!   had its watch is a lead. If such a lead is a new folder too, this repeats only while the batch
+//!   knows of a file that is gone. Otherwise, unpacking an archive would delay every commit to its end.
+//! - A folder can leave a new one without any event too, and the new one can then move into it. So a
+//!   move into a folder that was not found also makes all written names leads.
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
@@ -30,8 +32,12 @@ pub(super) struct Trail {
     examined: HashMap<Name, Finding>,
     /// The folders that were listed. A listing misses a file that moves meanwhile.
     listed: HashSet<Watch>,
+    /// All of those had their watches once the queue had this many events, including the batch's own.
+    watched_since: usize,
     /// The folders that have not been found. Their files may have left them first.
     missing: HashSet<Watch>,
+    /// An entry was not found, and no other has its name.
+    has_deletion: bool,
 }
 
 /// What a name had. By default, that is some file, which need not be the one of its event.
@@ -45,6 +51,8 @@ pub(super) struct Finding {
 /// Which events a batch has included so far. A position counts from the first later event.
 #[derive(Default)]
 pub(super) struct Followed {
+    /// The number of the batch's own events.
+    own_count: usize,
     positions: HashSet<usize>,
     /// The position of the last later event that was included for a name.
     last_positions: HashMap<Name, usize>,
@@ -52,12 +60,14 @@ pub(super) struct Followed {
     removed: HashSet<Name>,
     /// The renames that matter, and whose second events have not been seen.
     open_moves: HashSet<u32>,
+    /// A file that the batch needs has left its name, and no event says where it is.
+    has_lost_file: bool,
 }
 
 impl Followed {
     /// Begins with the batch's own `events`.
     pub(super) fn after(events: &[Event]) -> Followed {
-        let mut followed = Followed::default();
+        let mut followed = Followed { own_count: events.len(), ..Followed::default() };
         for event in events {
             match event.action {
                 Action::MovedFrom(number) => _ = followed.open_moves.insert(number),
@@ -93,8 +103,14 @@ impl Trail {
         earlier.had_entry |= finding.had_entry;
     }
 
-    pub(super) fn note_listed(&mut self, watch: Watch) {
+    /// The folder has its watch, and the queue has `event_count` events.
+    pub(super) fn note_listed(&mut self, watch: Watch, event_count: usize) {
         self.listed.insert(watch);
+        self.watched_since = event_count;
+    }
+
+    pub(super) fn note_deletion(&mut self) {
+        self.has_deletion = true;
     }
 
     pub(super) fn note_missing(&mut self, watch: Watch) {
@@ -109,14 +125,14 @@ impl Trail {
 
     /// Returns those of the `later` events that the next pass must include.
     pub(super) fn follow(self, later: &[Event], followed: &mut Followed) -> Vec<Event> {
+        let unwatched_count = self.watched_since.saturating_sub(followed.own_count);
+        followed.has_lost_file |= self.has_deletion;
         let mut search = Search::new(self, later, followed);
         for (position, event) in later.iter().enumerate() {
             search.step(position, event);
-        }
-        // Until the new folder had its watch, anything may have happened to a file in it.
-        let has_open_move = !search.followed.open_moves.is_empty() || !search.moves.is_empty();
-        if !search.listed.is_empty() && has_open_move {
-            search.choose_written();
+            if position + 1 == unwatched_count {
+                search.leave_new_folders();
+            }
         }
         let mut chosen = search.chosen;
         chosen.sort_unstable();
@@ -188,14 +204,14 @@ impl<'a> Search<'a> {
                 if self.may_have_missed(&name, position) {
                     self.followed.open_moves.insert(number);
                     if !self.complete_moves.contains(&number) {
-                        self.choose_written();
+                        self.look_for_lost_file();
                     }
                 }
             }
             Action::MovedTo(number) => {
                 let is_written = self.moves.remove(&number);
                 if self.missing.contains(&name.0) {
-                    self.choose_written();
+                    self.look_for_lost_file();
                 }
                 // A new folder's files can leave it before it has a watch.
                 let may_be_from_listed = is_written.is_none() && !self.listed.is_empty();
@@ -208,7 +224,7 @@ impl<'a> Search<'a> {
             Action::Deleted => {
                 self.written.remove(&name);
                 if self.may_have_missed(&name, position) {
-                    self.choose_written();
+                    self.look_for_lost_file();
                 }
             }
             Action::Overflow(_) => self.chosen.push(position),
@@ -234,6 +250,21 @@ impl<'a> Search<'a> {
         self.leads.remove(name);
         let has_next_file = self.last_arrivals.get(name).is_some_and(|arrival| *arrival > position);
         finding.is_empty || has_next_file
+    }
+
+    /// Until now, anything may have happened to a file in a folder that the pass has listed.
+    fn leave_new_folders(&mut self) {
+        let has_open_move = !self.followed.open_moves.is_empty() || !self.moves.is_empty();
+        self.followed.has_lost_file |= has_open_move;
+        let is_first_pass = self.followed.positions.is_empty();
+        if is_first_pass || self.followed.has_lost_file {
+            self.choose_written();
+        }
+    }
+
+    fn look_for_lost_file(&mut self) {
+        self.followed.has_lost_file = true;
+        self.choose_written();
     }
 
     fn choose_written(&mut self) {
@@ -336,19 +367,26 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_has_moved_into_a_new_folder_may_have_been_copied_from_there() {
+    fn a_file_may_have_left_a_new_folder_before_that_had_a_watch() {
         let mut trail = Trail::default();
-        trail.note_listed(2);
-        let own = [(Created, "folder"), (MovedFrom(1), "a")];
-        assert_eq!(follow_from(trail, &own, &[(Created, "copy")]), "copy");
+        trail.note_listed(2, 2);
+        let later = [(Created, "before the watch"), (Created, "after it")];
+        assert_eq!(follow_from(trail, &[(Created, "folder")], &later), "before the watch");
     }
 
     #[test]
-    fn a_new_folder_may_have_had_files_whose_events_come_later() {
-        let mut trail = Trail::default();
-        trail.note_listed(2);
-        let later = [(MovedFrom(1), "b"), (Created, "second folder")];
-        assert_eq!(follow_from(trail, &[(Created, "folder")], &later), "second folder");
+    fn a_series_of_new_folders_is_followed_only_if_a_file_is_gone() {
+        let later = events(&[(Created, "second"), (Created, "third"), (Created, "fourth")]);
+        for (is_gone, expected) in [(false, &later[..1]), (true, &later[..])] {
+            let mut followed = Followed::after(&events(&[(Created, "first")]));
+            let mut chosen = Vec::new();
+            for watch in 2..5 {
+                let mut trail = Trail { has_deletion: is_gone, ..Trail::default() };
+                trail.note_listed(watch, watch as usize);
+                chosen.extend(trail.follow(&later, &mut followed));
+            }
+            assert_eq!(chosen, expected);
+        }
     }
 
     #[test]
