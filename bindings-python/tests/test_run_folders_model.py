@@ -33,7 +33,8 @@ STORED_UPLOADS = """
     SELECT CAST(substr(bytes, 1, 16) AS TEXT), size FROM entry JOIN chunk ON entry = entry.id
     WHERE deleted IS NULL AND number = 0 AND chunk.id < (SELECT sequence FROM state)"""
 
-# The uploads that were deleted in a commit which had no other copy. A crash then would have lost them.
+# The uploads that were deleted in a commit which had no other copy. A crash then would have lost
+# them.
 INTERRUPTED_UPLOADS = """
     WITH copy AS MATERIALIZED (
         SELECT CAST(substr(bytes, 1, 16) AS TEXT) AS key, size, created, deleted

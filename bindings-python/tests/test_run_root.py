@@ -345,6 +345,39 @@ def test_the_commits_of_a_user_have_their_files_after_a_takeover(members: list[S
     assert second.sql(f"INSERT INTO t VALUES (3); {COUNT}") == [[3]]
 
 
+def test_the_user_can_write_to_a_folder_that_root_has_created_for_its_files(site: Site) -> None:
+    site.flags += ["--files", "data/media/uploads"]
+    become(site.start())
+    site.run("open('data/media/uploads/photo', 'x').close()")
+    assert owner(site.data / "media") == USER
+
+
+def test_a_job_of_the_user_is_told_to_start_as_root(site: Site) -> None:
+    become(site.start())
+    site.sql(CREATE)
+    site.flags += ["--if-active"]
+    # The interpreter may be in a folder that the user cannot enter, so the user changes late.
+    tool = f"""
+import os, sys, quorumlite.__main__ as tool
+os.setuid({USER})
+sys.argv[1:] = ["run", *{site.flags}, "--", "true"]
+tool.main()
+"""
+    refused = subprocess.run(
+        [sys.executable, "-c", tool], cwd=site.folder, capture_output=True, text=True, check=False
+    )
+    assert "runuser -u USER" in refused.stderr
+
+    insert = f"""
+import os, sqlite3
+os.setuid({USER})
+sqlite3.connect("data/app.db", isolation_level=None).execute("INSERT INTO t VALUES (2)")
+"""
+    job = run_once(site, sys.executable, "-c", insert)
+    assert job.returncode == 0, job.stderr
+    assert site.sql(COUNT) == [[2]]
+
+
 def test_the_commits_of_a_user_reach_the_cluster(members: list[Site]) -> None:
     give(members[0].data)
     first, second, third = sites.start(members)
@@ -358,6 +391,23 @@ def test_the_commits_of_a_user_reach_the_cluster(members: list[Site]) -> None:
     become(third)
     assert third.sql(f"INSERT INTO t VALUES (0); {COUNT}") == [[18]]
     third.sql(CREATE, "new.db")
+
+
+def test_a_machine_catches_up_from_a_snapshot(members: list[Site]) -> None:
+    for member in members:
+        give(member.data)
+        member.variables["QUORUMLITE_MAX_LOG_BYTES"] = str(1 << 20)
+    first, _, last = sites.start(members)
+    first.sql(CREATE)
+    last.stop()
+    stopped_at = first.status()["applied_index"]
+
+    def is_purged() -> bool:
+        first.sql("UPDATE t SET v = randomblob(500000)")
+        return all(it.status()["purged_index"] > stopped_at + 5 for it in members[:2])
+
+    eventually(is_purged)
+    assert last.start().sql("SELECT length(v) FROM t") == [[500000]]
 
 
 def test_a_transaction_outlives_the_owner_of_the_node(site: Site) -> None:

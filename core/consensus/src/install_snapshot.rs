@@ -33,6 +33,15 @@ impl Consensus {
         self.service.check_admitted()?;
         let request: InstallSnapshotRequest = codec::decode(body, "a snapshot")?;
         self.service.check_recipient(&request.directory)?;
+        let installed = self.install_requested(leader, request).await;
+        installed.inspect_err(|error| self.transfers.record_failure(error))
+    }
+
+    async fn install_requested(
+        &self,
+        leader: &Peer,
+        request: InstallSnapshotRequest,
+    ) -> Result<Bytes> {
         let vote = codec::vote_from_proto(request.vote)?;
         // The address in the handshake is newer if the leader has moved. There is none if it opened
         // the connection while it was joining.

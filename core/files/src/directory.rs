@@ -12,7 +12,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use quorumlite_base::error::{Error, ErrorCode};
-use rustix::fs::{self, AtFlags, Mode, OFlags, RawDir, RenameFlags};
+use quorumlite_base::host::accounts;
+use rustix::fs::{self, AtFlags, Gid, Mode, OFlags, RawDir, RenameFlags, Uid};
 use rustix::io::Errno;
 
 use crate::stat::Stat;
@@ -39,12 +40,23 @@ impl Directory {
     }
 
     /// As [`Directory::open`], but creates the folders that are missing, with the default mode.
+    /// Root gives each to the owner of its parent, because the application may run as that user.
     pub(crate) fn create(path: &Path) -> io::Result<Directory> {
         if let Some(directory) = Directory::open(path)? {
             return Ok(directory);
         }
         let (parent, name) = path.parent().zip(path.file_name()).ok_or(Errno::NOENT)?;
-        Directory::create(parent)?.create_folder(name, 0o777)
+        let parent = Directory::create(parent)?;
+        let created = parent.create_folder(name, 0o777)?;
+        // That user may have renamed a folder of root's to this name in the meantime.
+        if !accounts::is_root() || !created.list()?.is_empty() {
+            return Ok(created);
+        }
+        let user = Some(Uid::from_raw(parent.stat.user));
+        let group = Some(Gid::from_raw(parent.stat.group));
+        // Root may lack this right in a container, or on some file systems.
+        _ = fs::chownat(&created, "", user, group, AtFlags::EMPTY_PATH);
+        Ok(Directory { stat: Stat::of(&created)?, ..created })
     }
 
     fn open_at(parent: BorrowedFd, name: &OsStr, path: PathBuf) -> io::Result<Option<Directory>> {

@@ -12,15 +12,25 @@ pub use super::system::{remove_file, rename};
 use super::temporary_folder::TemporaryFolder;
 use super::{durable, exposed};
 
-/// Creates an empty, writable file with owner-only permissions.
+/// Creates an empty, writable file with owner-only permissions. An existing one may be replaced
+/// instead of truncated, so a descriptor of it must not be used any more.
 pub fn create(path: &Path) -> io::Result<File> {
     private::create_file(path, Existing::Truncate)
 }
 
 /// Copies the content of `from` to a file that is [created](create) at `to`, and does not sync it.
 pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let mut source = open_above(|| exposed::open(from, File::options().read(true)))?;
+    let mut source = open_to_read(from)?;
     io::copy(&mut source, &mut create(to)?).map(drop)
+}
+
+/// Writes the content of `from` to the open file `to`, and does not sync it.
+pub fn copy_into(from: &Path, mut to: &File) -> io::Result<()> {
+    io::copy(&mut open_to_read(from)?, &mut to).map(drop)
+}
+
+fn open_to_read(path: &Path) -> io::Result<File> {
+    open_above(|| exposed::open(path, File::options().read(true)))
 }
 
 /// A file's length in bytes, without opening it.

@@ -15,10 +15,11 @@ use super::held_node::{Duty, HeldNode};
 use super::monitor::{Condition, Monitor};
 use super::probe::Prober;
 use super::process::{ProcessTree, Signals};
-use super::replication::{WriterRules, WriterWatch};
+use super::replication::WriterWatch;
 use super::root::Guard;
 use super::running_file::RunningFile;
 use super::say;
+use super::writer_rules::WriterRules;
 use crate::failure::unusable;
 use crate::hooks;
 

@@ -40,6 +40,7 @@ mod summary;
 mod supervisor_file;
 #[cfg(target_os = "linux")]
 mod unreplicated;
+mod writer_rules;
 
 use std::io;
 use std::time::Duration;

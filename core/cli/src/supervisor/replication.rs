@@ -1,9 +1,10 @@
 //! [`Replication`]: the application's files, and how its connections use them.
 
-use std::env;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
+use std::{env, fs};
 
 use quorumlite::host::create_data_directory;
 use quorumlite::pages::{
@@ -18,6 +19,7 @@ use super::args::RunArgs;
 use super::command_exit::CommandExit;
 use super::folders::{FolderOptions, Folders};
 use super::options::Variables;
+use super::writer_rules::WriterRules;
 use super::{root, say};
 use crate::failure::unusable;
 use crate::{hooks, paths};
@@ -55,13 +57,8 @@ impl Replication {
         // These checks come first, so that a refusal leaves nothing behind.
         let places = Places::parse(&all)?;
         root::protect(places.dir())?;
-        // A cron job with a mistyped path would otherwise be skipped everywhere, without a word.
-        if args.if_active && !paths::is_data_directory(places.dir()) {
-            let message = format!(
-                "no `run` has used {}: give --if-active the same --database as the application",
-                first.display()
-            );
-            return Err(Error::new(ErrorCode::ConfigDatabases, message));
+        if args.if_active {
+            check_job_directory(places.dir(), &first)?;
         }
         let folder_options =
             FolderOptions::parse(args, &places, variables.node.stores.backups.as_deref())?;
@@ -165,18 +162,6 @@ impl Replication {
     }
 }
 
-/// What follows if a program writes to a database without the VFS.
-#[derive(Clone, Copy)]
-#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux can notice that"))]
-pub struct WriterRules {
-    /// It is locked out once it has been found.
-    pub locks: bool,
-    /// The new files of programs that were not found count as the command's, and are adopted at its end.
-    pub is_brief: bool,
-    /// The command fails only if that program is the application itself.
-    pub is_service: bool,
-}
-
 /// Tells whether a program without the VFS has written a file that cannot be replicated.
 pub struct WriterWatch {
     stop: mpsc::Sender<()>,
@@ -215,6 +200,30 @@ impl SupervisionTask {
             Err(_) => say("warning: a changed file was not replicated in time: see `status`").await,
         }
     }
+}
+
+/// Refuses a job that would be skipped on all machines, without a word. `dir` is the data directory
+/// of `database`.
+///
+/// # Errors
+/// `CONFIG_PERMISSION` if another user has `dir`, and `CONFIG_DATABASES` if no node has used it.
+fn check_job_directory(dir: &Path, database: &Path) -> Result<()> {
+    if paths::is_data_directory(dir) {
+        return Ok(());
+    }
+    if fs::read_dir(dir).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
+        let message = format!(
+            "this user may not read {}: start --if-active as the same user as the application's \
+             `run`. If that is root, change the user in the command: -- runuser -u USER -- COMMAND",
+            dir.display()
+        );
+        return Err(Error::new(ErrorCode::ConfigPermission, message));
+    }
+    let message = format!(
+        "no `run` has used {}: give --if-active the same --database as the application",
+        database.display()
+    );
+    Err(Error::new(ErrorCode::ConfigDatabases, message))
 }
 
 /// Version 0.2 kept the data in the directory only, so the file beside that is outdated.

@@ -32,7 +32,7 @@ use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use super::command_exit::CommandExit;
 use super::own_sqlite::OwnSqlite;
 use super::processes::{Processes, Program, Use};
-use super::replication::WriterRules;
+use super::writer_rules::WriterRules;
 use crate::failure::print_error;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

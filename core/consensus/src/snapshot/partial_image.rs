@@ -65,7 +65,7 @@ impl<'a> PartialImage<'a> {
         if file.metadata()?.len() == 0 {
             let copied = files::len(old_copy)
                 .and_then(|bytes| require_free_bytes(&file, bytes, 0))
-                .and_then(|()| files::copy(old_copy, path));
+                .and_then(|()| files::copy_into(old_copy, &file));
             if copied.is_err() {
                 // The transfer works without it.
                 file.set_len(0)?;
@@ -74,6 +74,7 @@ impl<'a> PartialImage<'a> {
         let page_count = (file.metadata()?.len() / PAGE_BYTES as u64) as u32;
         file.set_len(bytes_of(page_count))?;
         let mut reader = BufReader::with_capacity(READ_BYTES, &file);
+        reader.rewind()?;
         let mut page = [0; PAGE_BYTES];
         let mut checksums = Vec::new();
         for number in 1..=page_count {

@@ -5,14 +5,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
+use quorumlite_base::error::Error;
 use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::status::SnapshotProgress;
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::Progress;
 use quorumlite_pages::proto::{FetchRequest, FetchResponse};
+use quorumlite_pages::store::FILES_TARGET;
 
 /// A transfer has stalled after this long without a response.
 const STALL_TIME: Duration = Duration::from_secs(10);
+/// Single failures are normal, for example when the leader changes.
+const FAILURES_BEFORE_WARNING: u32 = 3;
 
 /// Tracks the snapshots that one node receives and sends.
 pub struct Transfers {
@@ -21,6 +25,8 @@ pub struct Transfers {
     incoming: Mutex<Option<SnapshotProgress>>,
     /// The log messages about that transfer, and when it last advanced.
     receiving: Mutex<Option<(Progress, Instant)>>,
+    /// Why the transfers to this node have failed since the last installation, and how many.
+    failures: Mutex<Option<(String, u32)>>,
     outgoing: Mutex<BTreeMap<String, SnapshotProgress>>,
     sent: AtomicU64,
     installed: AtomicU64,
@@ -33,6 +39,7 @@ impl Transfers {
             events,
             incoming: Mutex::default(),
             receiving: Mutex::default(),
+            failures: Mutex::default(),
             outgoing: Mutex::default(),
             sent: AtomicU64::new(0),
             installed: AtomicU64::new(0),
@@ -91,7 +98,20 @@ impl Transfers {
         }
     }
 
+    /// Warns once if the transfers to this node keep failing for the same reason.
+    pub(crate) fn record_failure(&self, error: &Error) {
+        let mut failures = self.failures.lock();
+        let earlier = failures.take().filter(|(reason, _)| reason == error.message());
+        let count = earlier.map_or(0, |(_, count)| count).saturating_add(1);
+        if count == FAILURES_BEFORE_WARNING {
+            let reason = error.message();
+            tracing::warn!(target: FILES_TARGET, "this node cannot catch up: {reason}");
+        }
+        *failures = Some((error.message().to_owned(), count));
+    }
+
     pub(crate) fn record_installed(&self) {
+        *self.failures.lock() = None;
         self.installed.fetch_add(1, Ordering::Relaxed);
         self.events.send(installed(&self.node_id));
     }

@@ -65,8 +65,8 @@ impl Drop for Kept {
         };
         tracing::warn!(
             target: FILES_TARGET,
-            "{} was not the cluster's file, and was set aside as {}{others}. Only the changes on the \
-             active machine are replicated",
+            "{} was not the cluster's file, and was set aside as {}{others}. It was changed while \
+             this machine was not active, or just before it crashed",
             original.display(),
             kept.display()
         );
