@@ -307,10 +307,11 @@ folders-test: python-build ## Mix ordinary files, commits, kills and power cuts 
 	export QUORUMLITE_FOLDER_FAULTS=$(or $(QUORUMLITE_FOLDER_FAULTS),200); $(PYTEST) --capture=no tests/test_run_folders_model.py
 
 # Root reaches its files in another way if other users can change their paths (core/base/src/host/exposed.rs).
+# It then refuses to roll a hot journal back, which one test expects.
 root-test: python-build ## Run the tests of `run` in a folder that other users can change, as root
 	if [ $$(id -u) != 0 ]; then echo "SKIPPED: make root-test (needs root)" | tee -a $${QUORUMLITE_SKIP_LOG:-/dev/null}; exit; fi; \
 	folder=$$(mktemp -d) && trap 'rm -rf $$folder' EXIT && chmod 777 $$folder && \
-	$(PYTEST) --basetemp $$folder/tests -m 'not release' tests/test_run*.py
+	$(PYTEST) --basetemp $$folder/tests -m 'not release' -k 'not unfinished_transaction_of_a_new_file' tests/test_run*.py
 
 vfs-memory-test: python-build ## Run the differential test of the VFS under Valgrind (QUORUMLITE_DIFFERENTIAL_SEEDS=15)
 	export QUORUMLITE_VALGRIND=1; $(PYTEST) tests/test_pages_differential.py

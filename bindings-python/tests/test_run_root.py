@@ -116,6 +116,19 @@ def test_an_existing_file_is_adopted(site: Site) -> None:
     assert site.sql(f"INSERT INTO t VALUES (2); {COUNT}") == [[2]]
 
 
+def test_root_rolls_no_journal_of_the_user_back(site: Site) -> None:
+    source = site.folder / "source.db"
+    with contextlib.closing(sqlite3.connect(source)) as db:
+        db.executescript("CREATE TABLE t(v); INSERT INTO t VALUES (zeroblob(300000))")
+        db.executescript("PRAGMA cache_size = 5; BEGIN; UPDATE t SET v = randomblob(300000)")
+        for suffix in ("", "-journal"):
+            shutil.copy(f"{source}{suffix}", site.data / f"app.db{suffix}")
+    before = (site.data / "app.db").read_bytes()
+    site.start()
+    eventually(lambda: "read the file once as that user" in site.errors())
+    assert (site.data / "app.db").read_bytes() == before
+
+
 def test_connections_outlive_a_fork_and_a_change_of_the_user(site: Site) -> None:
     site.start().sql(CREATE)
     site.run("db = connect(); db.execute('INSERT INTO t VALUES (2)').fetchall()")

@@ -296,6 +296,11 @@ impl Database {
         Ok(self.rows(sql, (), |row| row.get(0))?.pop().unwrap_or(0))
     }
 
+    /// Copies this node's WAL into its file, as far as the readers allow.
+    pub(crate) fn checkpoint(&self) -> Result<()> {
+        self.rows("PRAGMA wal_checkpoint", (), |_| Ok(())).map(drop)
+    }
+
     /// Returns up to 4 MiB of the free pages to the file system.
     pub(crate) fn shrink(&self) -> Result<()> {
         self.rows("PRAGMA incremental_vacuum(256)", (), |_| Ok(())).map(drop)

@@ -52,6 +52,7 @@ pub(super) struct Summary {
     /// How long the next one should wait, unless a commit needs it.
     pub(super) pause: Duration,
     pub(super) deleted: Deleted,
+    pub(super) stored_bytes: u64,
 }
 
 /// Which files must be read even if their size and times are those in the index: all that have
@@ -331,6 +332,7 @@ impl<'a> Batch<'a> {
     }
 
     fn publish(mut self) -> Result<Summary> {
+        let stored_bytes = self.upload.staged_bytes;
         let tree = &self.replica.tree;
         let mut deletions = Vec::new();
         for (top, top_path) in &self.detached {
@@ -369,7 +371,7 @@ impl<'a> Batch<'a> {
             }
         }
         let pause = Duration::from_millis(self.unchanged_bytes / BYTES_PER_PAUSE).min(MAX_PAUSE);
-        Ok(Summary { pause, deleted })
+        Ok(Summary { pause, deleted, stored_bytes })
     }
 }
 

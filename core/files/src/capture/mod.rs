@@ -43,6 +43,11 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const QUIET_TIME: Duration = Duration::from_secs(3);
 /// The size of the temporary files in the trash is checked after this many bytes of deletions.
 const DELETED_BYTES_PER_CHECK: u64 = 64 << 20;
+/// After this many bytes of files, the next pause of `CHECKPOINT_DELAY` is used for a checkpoint.
+/// The node would otherwise make one when the WAL is full, between a file and the commit that
+/// waits for it.
+const BYTES_PER_CHECKPOINT: u64 = 2 << 20;
+const CHECKPOINT_DELAY: Duration = Duration::from_millis(50);
 
 pub(crate) struct Capture<'a> {
     replica: &'a mut Replica,
@@ -61,6 +66,8 @@ pub(crate) struct Capture<'a> {
     deletions: Deletions,
     /// Since the last check of the temporary files.
     deleted_bytes: u64,
+    /// Since the last checkpoint.
+    stored_bytes: u64,
 }
 
 struct Session {
@@ -89,6 +96,7 @@ impl<'a> Capture<'a> {
             pause: Duration::ZERO,
             deletions: Deletions::default(),
             deleted_bytes: 0,
+            stored_bytes: 0,
         }
     }
 
@@ -143,9 +151,16 @@ impl<'a> Capture<'a> {
         let mut work = Work::default();
         let mut session = match self.session.take() {
             Some(session) => {
+                let wants_checkpoint = self.stored_bytes >= BYTES_PER_CHECKPOINT;
+                let timeout = if wants_checkpoint { CHECKPOINT_DELAY } else { timeout };
                 let timeout =
                     timeout.min(self.next_cleanup.saturating_duration_since(Instant::now()));
                 work.events = self.events.wait(self.pause, timeout);
+                if wants_checkpoint && work.events.is_empty() {
+                    self.stored_bytes = 0;
+                    // The node makes its own checkpoint later, and reports any fault.
+                    _ = session.database.checkpoint();
+                }
                 session
             }
             None => {
@@ -170,6 +185,7 @@ impl<'a> Capture<'a> {
         self.pause = summary.pause;
         self.deletions.add(&summary.deleted, begun, self.mount.places());
         self.deleted_bytes += summary.deleted.bytes;
+        self.stored_bytes += summary.stored_bytes;
         self.replica.index.save();
         // A root that exists now is no longer new if the user makes the cluster forget it.
         self.roots.iter_mut().for_each(|root| root.is_new = false);

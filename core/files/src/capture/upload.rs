@@ -26,6 +26,8 @@ pub(super) struct Upload<'a> {
     contents: HashMap<Id, Vec<Chunk>>,
     /// The chunks to delete at the end.
     obsolete: Vec<i64>,
+    /// The size of all chunks that were staged.
+    pub(super) staged_bytes: u64,
 }
 
 impl<'a> Upload<'a> {
@@ -38,6 +40,7 @@ impl<'a> Upload<'a> {
             open_bytes: None,
             contents: HashMap::new(),
             obsolete: Vec::new(),
+            staged_bytes: 0,
         }
     }
 
@@ -75,6 +78,7 @@ impl<'a> Upload<'a> {
             let chunk = Chunk { id: self.next_number(), hash };
             self.reserve(bytes.len())?;
             self.database.stage(chunk, id, new.len(), bytes)?;
+            self.staged_bytes += bytes.len() as u64;
             new.push(chunk);
         }
         let is_replaced = |(number, chunk): &(usize, &Chunk)| {
