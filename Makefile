@@ -285,7 +285,7 @@ python-test: python-build ## Test the Python package (PYTEST_FLAGS='-k fork')
 python-test-client: python-build ## Run Python's conformance cases in a client process
 	export QUORUMLITE_TEST_CLIENT=1; $(PYTEST) tests/test_conformance.py -m 'not release and not slow' -k 'test_standalone and disk'
 
-python-test-release: python-release ## Run all Python tests on an optimized build
+python-test-release: python-release $(TOOLS)/consul $(TOOLS)/etcd ## Run all Python tests on an optimized build
 	export QUORUMLITE_DIFFERENTIAL_SEEDS=30; $(PYTEST)
 
 python-test-django: python-build ## Test the Django backend with Django 6
@@ -299,6 +299,9 @@ python-test-free-threaded: ## Test the Python package without a GIL (FREE_THREAD
 	$(FREE_THREADED_PYTHON) -m venv .venv-free-threaded
 	PYO3_PYTHON=$(FREE_THREADED) $(FREE_THREADED) -m pip install --quiet --force-reinstall ./bindings-python 'pytest>=8'
 	cd bindings-python && $(FREE_THREADED) -m pytest --ignore tests/test_types.py $(PYTEST_FLAGS)
+
+discovery-test: python-build $(TOOLS)/consul $(TOOLS)/etcd ## Form clusters through dnsmasq (as root), Consul and etcd
+	$(PYTEST) tests/test_discovery.py
 
 files-test: python-build ## Mix commits, file operations and faults under `run` (QUORUMLITE_FILE_STEPS=2000, QUORUMLITE_FILE_SEED=1)
 	export QUORUMLITE_FILE_STEPS=$(or $(QUORUMLITE_FILE_STEPS),2000); $(PYTEST) --capture=no tests/test_run_model.py

@@ -151,6 +151,12 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::get(from, "offline_writes", convert::boolean).map(Some)? {
         out = out.offline_writes(v);
     }
+    if let Some(v) = options::get(from, "bootstrap_expect", convert::count)? {
+        out = out.bootstrap_expect(v);
+    }
+    if let Some(v) = options::get(from, "avoid_leadership", convert::boolean).map(Some)? {
+        out = out.avoid_leadership(v);
+    }
     Ok(out)
 }
 

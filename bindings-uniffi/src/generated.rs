@@ -184,6 +184,8 @@ pub struct Config {
     pub max_cache_bytes: Option<u64>,
     pub start_timeout: Option<f64>,
     pub offline_writes: Option<bool>,
+    pub bootstrap_expect: Option<u32>,
+    pub avoid_leadership: Option<bool>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -334,6 +336,12 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.offline_writes {
             out = out.offline_writes(v);
+        }
+        if let Some(v) = from.bootstrap_expect {
+            out = out.bootstrap_expect(v);
+        }
+        if let Some(v) = from.avoid_leadership {
+            out = out.avoid_leadership(v);
         }
         let out = quorumlite::driver::apply_url(out)?;
         out.validate()?;

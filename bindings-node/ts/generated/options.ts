@@ -51,6 +51,8 @@ export const OPTIONS = {
     ["maxCacheBytes", "maxCacheBytes", "bytes"],
     ["startTimeoutMs", "startTimeout", "duration"],
     ["offlineWrites", "offlineWrites", "bool"],
+    ["bootstrapExpect", "bootstrapExpect", "u32"],
+    ["avoidLeadership", "avoidLeadership", "bool"],
   ],
   Backups: [
     ["url", "url", "url"],

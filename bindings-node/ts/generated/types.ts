@@ -48,7 +48,7 @@ export interface NodeOptions {
   /**
    * The addresses of all initial nodes of the cluster, including this one. Give each node the
    * same list. They may start in any order. The first start needs all of them; later starts
-   * need only a majority.
+   * need only a majority. With `bootstrapExpect`, one DNS name can stand for all of them.
    */
   peers?: readonly string[] | undefined;
   /** A secret that all nodes share. It encrypts and authenticates their connections. */
@@ -266,6 +266,18 @@ export interface NodeOptions {
    * Default: `false`.
    */
   offlineWrites?: boolean | undefined;
+  /**
+   * The number of initial nodes, at least 2. `peers` may then have a DNS name with several
+   * addresses, or a service name such as `_quorumlite._tcp.example.com`. The cluster forms once
+   * exactly this many nodes have found each other. Nodes that start later join it.
+   */
+  bootstrapExpect?: number | undefined;
+  /**
+   * Makes this voter hand leadership to another one as soon as that can take it. Use it on a
+   * small or distant machine that only completes the majority. It still stores all data, and
+   * leads while no other voter can. Default: `false`.
+   */
+  avoidLeadership?: boolean | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */

@@ -55,7 +55,7 @@ class Options(TypedDict, total=False):
     peers: Sequence[str] | None
     """The addresses of all initial nodes of the cluster, including this one. Give each node the
     same list. They may start in any order. The first start needs all of them; later starts need
-    only a majority."""
+    only a majority. With ``bootstrap_expect``, one DNS name can stand for all of them."""
     secret: str | None
     """A secret that all nodes share. It encrypts and authenticates their connections."""
     ca: Path | None
@@ -201,6 +201,14 @@ class Options(TypedDict, total=False):
     offline. They return once they are on this device's disk, and the cluster may still reject
     them. Only a dial-out replica can have this option. Drivers such as ``sqlite3`` ignore
     it."""
+    bootstrap_expect: int | None
+    """The number of initial nodes, at least 2. ``peers`` may then have a DNS name with several
+    addresses, or a service name such as ``_quorumlite._tcp.example.com``. The cluster forms
+    once exactly this many nodes have found each other. Nodes that start later join it."""
+    avoid_leadership: bool
+    """Makes this voter hand leadership to another one as soon as that can take it. Use it on a
+    small or distant machine that only completes the majority. It still stores all data, and
+    leads while no other voter can."""
 
 
 _ARGUMENTS = """
@@ -219,7 +227,8 @@ _ARGUMENTS = """
             ``Node.promote``.
         peers: The addresses of all initial nodes of the cluster, including this one. Give each
             node the same list. They may start in any order. The first start needs all of them;
-            later starts need only a majority.
+            later starts need only a majority. With ``bootstrap_expect``, one DNS name can stand
+            for all of them.
         secret: A secret that all nodes share. It encrypts and authenticates their connections.
         ca: The PEM file of the certificate authority that signed every node's certificate. Use
             it with ``cert`` and ``key``, instead of ``secret``.
@@ -331,7 +340,14 @@ _ARGUMENTS = """
         offline_writes: Sends the writes and transactions of this handle through the outbox, so
             that they work offline. They return once they are on this device's disk, and the
             cluster may still reject them. Only a dial-out replica can have this option. Drivers
-            such as ``sqlite3`` ignore it."""
+            such as ``sqlite3`` ignore it.
+        bootstrap_expect: The number of initial nodes, at least 2. ``peers`` may then have a DNS
+            name with several addresses, or a service name such as
+            ``_quorumlite._tcp.example.com``. The cluster forms once exactly this many nodes
+            have found each other. Nodes that start later join it.
+        avoid_leadership: Makes this voter hand leadership to another one as soon as that can
+            take it. Use it on a small or distant machine that only completes the majority. It
+            still stores all data, and leads while no other voter can."""
 
 
 def expand_options(function: _F) -> _F:
@@ -388,6 +404,8 @@ def expand_options(function: _F) -> _F:
         max_cache_bytes: int | None = None,
         start_timeout: float | None = None,
         offline_writes: bool = False,
+        bootstrap_expect: int | None = None,
+        avoid_leadership: bool = False,
     ) -> Any:
         return function(
             dir,
@@ -439,6 +457,8 @@ def expand_options(function: _F) -> _F:
             max_cache_bytes=max_cache_bytes,
             start_timeout=start_timeout,
             offline_writes=offline_writes,
+            bootstrap_expect=bootstrap_expect,
+            avoid_leadership=avoid_leadership,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__

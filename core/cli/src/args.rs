@@ -20,6 +20,18 @@ pub struct NodeArgs {
 }
 
 #[derive(Debug, Args)]
+pub struct ServeArgs {
+    /// The data directory.
+    pub dir: PathBuf,
+    #[command(flatten)]
+    pub node: NodeOptions,
+    #[command(flatten)]
+    pub discovery: crate::discovery::DiscoveryArgs,
+    #[command(flatten)]
+    pub schedule: crate::maintenance::Schedule,
+}
+
+#[derive(Debug, Args)]
 pub struct MemberArgs {
     /// The data directory of any member.
     pub dir: PathBuf,

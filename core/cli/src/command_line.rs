@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-use crate::args::{BackupArgs, BenchArgs, LoadArgs, MemberArgs, NodeArgs, ShellArgs};
+use crate::args::{BackupArgs, BenchArgs, LoadArgs, MemberArgs, NodeArgs, ServeArgs, ShellArgs};
 use crate::duration::seconds;
 use crate::environment::with_variable;
 
@@ -91,7 +91,7 @@ Examples:
 Examples, serving HTTP and adding a third voter:
   quorumlite serve data/n1 --http 127.0.0.1:4001
   quorumlite serve data/n3 --listen 10.0.0.3:7001 --join 10.0.0.1:7001 --secret-file secret")]
-    Serve(NodeArgs),
+    Serve(ServeArgs),
     /// Serve the web console for a data directory, until SIGINT or SIGTERM.
     ///
     /// The printed URL works only on this machine. It contains a token that gives full access.

@@ -26,7 +26,8 @@ pub struct Flags {
     pub join: Option<Vec<String>>,
     /// The addresses of all initial nodes of the cluster, including this one. Give each node
     /// the same list. They may start in any order. The first start needs all of them; later
-    /// starts need only a majority.
+    /// starts need only a majority. With `bootstrap_expect`, one DNS name can stand for all of
+    /// them.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', hide_short_help = true)]
     pub peers: Option<Vec<String>>,
     /// Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port
@@ -163,6 +164,16 @@ pub struct Flags {
     /// ignore it.
     #[arg(long, hide_short_help = true)]
     pub offline_writes: bool,
+    /// The number of initial nodes, at least 2. `peers` may then have a DNS name with several
+    /// addresses, or a service name such as `_quorumlite._tcp.example.com`. The cluster forms
+    /// once exactly this many nodes have found each other. Nodes that start later join it.
+    #[arg(long, value_name = "COUNT", hide_short_help = true)]
+    pub bootstrap_expect: Option<u32>,
+    /// Makes this voter hand leadership to another one as soon as that can take it. Use it on a
+    /// small or distant machine that only completes the majority. It still stores all data, and
+    /// leads while no other voter can.
+    #[arg(long, hide_short_help = true)]
+    pub avoid_leadership: bool,
 }
 
 impl Flags {
@@ -271,6 +282,12 @@ impl Flags {
         }
         if let Some(v) = self.offline_writes.then_some(true) {
             out = out.offline_writes(v);
+        }
+        if let Some(v) = self.bootstrap_expect {
+            out = out.bootstrap_expect(v);
+        }
+        if let Some(v) = self.avoid_leadership.then_some(true) {
+            out = out.avoid_leadership(v);
         }
         out
     }

@@ -10,12 +10,13 @@ use quorumlite::pages::{PROGRESS_TARGET, Places, resolve, set_places};
 use quorumlite::{Error, ErrorCode, Event, EventKind, EventStream, Node, Role};
 use serde_json::json;
 
-use crate::args::NodeArgs;
+use crate::args::ServeArgs;
 use crate::data::print_load_warnings;
 use crate::failure::{Failure, print_error, print_warning};
+use crate::maintenance::Report;
 use crate::output::Output;
 use crate::run::threads;
-use crate::{paths, system};
+use crate::{discovery, paths, system};
 
 /// Long enough for an operator to start the other nodes by hand.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -25,9 +26,10 @@ const LINES: usize = 1000;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the node and prints its events and warnings until a shutdown signal arrives.
-pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
+pub fn serve(mut args: ServeArgs, json: bool) -> Result<(), Failure> {
     args.node.timeout.get_or_insert(DEFAULT_TIMEOUT);
     args.node.role.get_or_insert(Role::Voter);
+    let discovery = args.discovery.parse(&mut args.node, json)?;
     let config = args.node.config(&args.dir)?.exclusive(true);
     config.validate()?;
     place_new_node(&args.dir)?;
@@ -45,13 +47,15 @@ pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
         let shutdown_signal = system::shutdown_signal()?;
         tokio::pin!(shutdown_signal);
         let node = tokio::select! {
-            node = Node::open(config) => node?,
+            node = discovery::open(config, discovery) => node?,
             () = &mut shutdown_signal => return Ok(()),
         };
         if args.node.flags.import_file.is_some() {
             print_load_warnings(node.load_warnings().await, json);
         }
+        let on_report = |report| lines.report(describe_job(&report, json));
         let served = tokio::select! {
+            () = args.schedule.run(&node, json, on_report) => Ok(()),
             ended = report_events(&node, &lines, json) => ended,
             () = &mut shutdown_signal => Ok(()),
         };
@@ -135,6 +139,17 @@ async fn report_events(node: &Node, lines: &Lines, json: bool) -> Result<(), Fai
         }
     }
     Ok(())
+}
+
+fn describe_job(report: &Report, json: bool) -> String {
+    let Report { job, due, databases, duration } = report;
+    let seconds = duration.as_secs_f64();
+    if json {
+        json!({ "kind": job, "due": due.as_secs(), "databases": databases, "seconds": seconds })
+            .to_string()
+    } else {
+        format!("the scheduled {job} took {seconds:.1} s (databases: {databases})")
+    }
 }
 
 fn event_json(event: &Event) -> serde_json::Value {

@@ -389,6 +389,10 @@ pub struct NetworkOptions {
     pub keeps_role: bool,
     #[prost(string, tag = "15")]
     pub failure_domain: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "16")]
+    pub bootstrap_expect: ::core::option::Option<u32>,
+    #[prost(bool, tag = "17")]
+    pub avoid_leadership: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HttpOptions {
@@ -817,6 +821,9 @@ pub struct PingResponse {
     /// Described in `problem.rs`.
     #[prost(bool, tag = "48")]
     pub is_receiving_snapshot: bool,
+    /// It has the option `avoid_leadership`.
+    #[prost(bool, tag = "49")]
+    pub avoids_leadership: bool,
 }
 /// The options that take effect while a node leads. Those that are not set are left out.
 #[derive(Clone, PartialEq, ::prost::Message)]

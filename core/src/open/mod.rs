@@ -17,13 +17,14 @@ use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::temporary_folder::{Claim, TemporaryFolder};
 use quorumlite_base::host::{descriptors, fork};
 use quorumlite_cluster::config::Config;
-use quorumlite_cluster::{LockFile, StoredIdentity, canonical};
+use quorumlite_cluster::{LockFile, canonical};
 use quorumlite_system::Fence;
 use takeover::{Eligibility, POLL_INTERVAL, RELEASE_WAIT, is_still_held};
 use tokio_util::sync::CancellationToken;
 
 use crate::api::driver::{apply_url, close_obstructing};
 use crate::api::node::Node;
+use crate::host::has_cluster;
 use crate::ipc::client::Dialer;
 use crate::local::LocalNode;
 
@@ -129,10 +130,7 @@ async fn open(config: Config, abandoned: CancellationToken) -> Result<Node> {
     if !config.client_only {
         close_obstructing(&config).await;
     }
-    // Opening reports a directory that cannot be read.
-    let identity = StoredIdentity::read(config.dir()).unwrap_or_default();
-    let has_cluster = identity.is_some_and(|identity| identity.cluster_id.is_some());
-    let deadline = env::now() + config.opening_timeout(has_cluster);
+    let deadline = env::now() + config.opening_timeout(has_cluster(config.dir()));
     let fence = Instance::of(config.dir()).and_then(|instance| instance.fence);
     let opening = Opening { config, memory, deadline, abandoned, fence };
     if opening.config.may_be_client() || opening.config.client_only {

@@ -326,3 +326,57 @@ async fn settings_of_a_cluster_are_checked_before_anything_is_opened() {
         assert_eq!(Node::open(config).await.unwrap_err().code().as_str(), code);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_that_avoids_leadership_leads_only_until_another_can() {
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = [free_address(), free_address(), free_address()];
+    let config = |i: usize, join: &[&str]| member(dir.path(), &name(i), &addresses[i], join);
+    let small = Node::open(config(0, &[]).avoid_leadership(true)).await.unwrap();
+    small.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let mut large = Vec::new();
+    for i in [1, 2] {
+        large.push(Node::open(config(i, &[&addresses[0]])).await.unwrap());
+    }
+    let until_led_by_one_of = async |nodes: &[Node]| {
+        let leads = |node: &Node| node.status().unwrap().state == "leader";
+        eventually("another leader", || async { nodes.iter().position(leads) }).await
+    };
+    let leader = until_led_by_one_of(&large).await;
+    until_role(&small, "n2", Some(Role::Voter)).await;
+    until_role(&small, "n3", Some(Role::Voter)).await;
+    let refused = small.transfer_leadership("n1", None).await.unwrap_err();
+    assert!(refused.message().contains("avoid_leadership"), "{refused}");
+
+    // Only the small voter has the last write, so only it can win the next election.
+    let leader = large.remove(leader);
+    let behind = large.remove(0);
+    let behind_id = behind.status().unwrap().node_id;
+    behind.close().await.unwrap();
+    leader.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+    leader.close().await.unwrap();
+    let returned = [Node::open(config(if behind_id == "n2" { 1 } else { 2 }, &[])).await.unwrap()];
+    until_led_by_one_of(&returned).await;
+    let rows = query(&returned[0], "SELECT count(*) FROM t", Consistency::Linearizable).await;
+    assert_eq!(integer(&rows.unwrap()), 1);
+    returned[0].close().await.unwrap();
+    small.close().await.unwrap();
+}
+
+/// The first node hands over as soon as the third votes, which is before that has its answer.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_elected_while_it_joins_opens() {
+    for round in 0..10 {
+        let dir = tempfile::tempdir().unwrap();
+        let first = free_address();
+        let config = member(dir.path(), "n1", &first, &[]).avoid_leadership(true);
+        let mut nodes = vec![Node::open(config).await.unwrap()];
+        for id in ["n2", "n3"] {
+            let opened = Node::open(member(dir.path(), id, &free_address(), &[&first])).await;
+            nodes.push(opened.unwrap_or_else(|error| panic!("round {round}: {error}")));
+        }
+        for node in nodes {
+            node.close().await.unwrap();
+        }
+    }
+}

@@ -123,3 +123,39 @@ async fn different_peer_lists_do_not_bootstrap() {
     let only_itself = Config::new(dir.path().join("one")).listen(&peers[0]).peers([&peers[0]]);
     assert_eq!(Node::open(only_itself).await.unwrap_err().code().as_str(), "CONFIG_INVALID");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bootstrap_expect_must_be_the_number_of_the_nodes() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let peers: Vec<_> = (0..2).map(|_| free_address()).collect();
+    let open_both = |count, timeout| {
+        let config = |i| config(dir.path(), i, &peers).bootstrap_expect(count);
+        let opening = [0, 1].map(|i| Node::open(config(i).start_timeout(timeout)));
+        futures_util::future::join_all(opening)
+    };
+    for refused in open_both(3, Duration::from_secs(2)).await {
+        let error = refused.expect_err("one is missing");
+        assert!(
+            error.message().contains("bootstrap_expect is 3, but peers resolves to"),
+            "{error}"
+        );
+    }
+    let opened = open_both(2, Duration::from_secs(60)).await;
+    close_all(opened.into_iter().map(|node| node.expect("it opens")).collect()).await;
+}
+
+#[test]
+fn a_name_of_several_nodes_needs_their_number() {
+    let node = || Config::new("data").listen("127.0.0.1:1").secret(SECRET);
+    let service = ["_quorumlite._tcp.example.com"];
+    node().peers(service).bootstrap_expect(3).validate().expect("it is valid");
+    for (config, advice) in [
+        (node().peers(service), "set bootstrap_expect"),
+        (node().peers(service).bootstrap_expect(1), "at least 2"),
+        (node().join(service).bootstrap_expect(3), "requires peers"),
+        (node().peers(["_quorumlite._tcp.local"]).bootstrap_expect(3), "use it in join"),
+    ] {
+        let error = config.validate().expect_err(advice);
+        assert!(error.message().contains(advice), "{error}");
+    }
+}

@@ -1,11 +1,13 @@
-//! The HTTP client of backups and webhooks. reqwest's default client needs a process-wide
-//! cryptography provider, which a library must not install.
+//! The HTTP client of backups, webhooks and discovery. reqwest's default client needs a
+//! process-wide cryptography provider, which a library must not install.
 
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::client::WantsClientCert;
-use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 use rustls_platform_verifier::BuilderVerifierExt;
 
@@ -49,4 +51,60 @@ pub fn tls(
         tracing::debug!(%error, "cannot load the system's root certificates");
         builder.with_root_certificates(RootCertStore::empty())
     }))
+}
+
+/// The files with which a client checks its server, and identifies itself.
+pub struct TlsFiles {
+    pub ca: PemFile,
+    pub cert: PemFile,
+    pub key: PemFile,
+}
+
+/// An optional file, and the option or variable with which the user names it.
+pub struct PemFile {
+    pub option: &'static str,
+    pub path: Option<PathBuf>,
+}
+
+impl TlsFiles {
+    /// Without `ca`, this trusts `default_roots`, or else the system's authorities. Reads files.
+    pub fn load(&self, default_roots: Option<RootCertStore>) -> Result<ClientConfig, Failure> {
+        let TlsFiles { ca, cert, key } = self;
+        let roots = ca.path.as_deref().map(|path| ca.roots(path)).transpose()?;
+        let tls = tls(roots.or(default_roots))?;
+        match (&cert.path, &key.path) {
+            (None, None) => Ok(tls.with_no_client_auth()),
+            (Some(chain), Some(path)) => {
+                let private =
+                    PrivateKeyDer::from_pem_file(path).map_err(|e| key.unusable(path, e))?;
+                tls.with_client_auth_cert(cert.certificates(chain)?, private)
+                    .map_err(|e| key.unusable(path, e))
+            }
+            _ => Err(format!("set both {} and {}, or neither", cert.option, key.option).into()),
+        }
+    }
+}
+
+impl PemFile {
+    fn roots(&self, path: &Path) -> Result<RootCertStore, Failure> {
+        let mut roots = RootCertStore::empty();
+        for certificate in self.certificates(path)? {
+            roots.add(certificate).map_err(|e| self.unusable(path, e))?;
+        }
+        Ok(roots)
+    }
+
+    fn certificates(&self, path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+        let all: Vec<_> = CertificateDer::pem_file_iter(path)
+            .and_then(Iterator::collect)
+            .map_err(|e| self.unusable(path, e))?;
+        if all.is_empty() {
+            return Err(self.unusable(path, "it contains no certificate in PEM format"));
+        }
+        Ok(all)
+    }
+
+    fn unusable(&self, path: &Path, reason: impl Display) -> Failure {
+        format!("{}=\"{}\" cannot be used: {reason}", self.option, path.display()).into()
+    }
 }

@@ -50,7 +50,7 @@ pub use client::Client;
 use futures_util::future::BoxFuture;
 pub use limits::Limits;
 pub use link::Link;
-pub use machines::{machines, resolve_service};
+pub use machines::{machines, pinned_address, resolve_service};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::token::Device;
 pub use security::Security;

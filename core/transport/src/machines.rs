@@ -29,6 +29,11 @@ pub(super) fn name_of(address: &str) -> &str {
     address.split(AT).next().unwrap_or(address)
 }
 
+/// The socket address that [`machines`] has pinned `address` to, if any.
+pub fn pinned_address(address: &str) -> Option<SocketAddr> {
+    address.split_once(AT)?.1.parse().ok()
+}
+
 /// Connects to "host:port", or to the socket address after an "@". A name's addresses are tried
 /// concurrently, alternating between IPv4 and IPv6 (RFC 8305, "Happy Eyeballs").
 pub(super) async fn connect(address: &str) -> io::Result<socket::Stream> {

@@ -157,7 +157,8 @@ public struct Config: Sendable, Hashable {
     public var join: [String]
     /// The addresses of all initial nodes of the cluster, including this one. Give each node
     /// the same list. They may start in any order. The first start needs all of them; later
-    /// starts need only a majority.
+    /// starts need only a majority. With `bootstrapExpect`, one DNS name can stand for all of
+    /// them.
     public var peers: [String]
     /// A secret that all nodes share. It encrypts and authenticates their connections.
     public var secret: String?
@@ -304,6 +305,14 @@ public struct Config: Sendable, Hashable {
     /// reject them. Only a dial-out replica can have this option. Drivers such as `sqlite3`
     /// ignore it.
     public var offlineWrites: Bool
+    /// The number of initial nodes, at least 2. `peers` may then have a DNS name with several
+    /// addresses, or a service name such as `_quorumlite._tcp.example.com`. The cluster forms
+    /// once exactly this many nodes have found each other. Nodes that start later join it.
+    public var bootstrapExpect: UInt32?
+    /// Makes this voter hand leadership to another one as soon as that can take it. Use it on a
+    /// small or distant machine that only completes the majority. It still stores all data, and
+    /// leads while no other voter can.
+    public var avoidLeadership: Bool
 
     public init(
         directory: String,
@@ -354,7 +363,9 @@ public struct Config: Sendable, Hashable {
         failureTimeout: TimeInterval? = nil,
         maxCacheBytes: UInt64? = nil,
         startTimeout: TimeInterval? = nil,
-        offlineWrites: Bool = false
+        offlineWrites: Bool = false,
+        bootstrapExpect: UInt32? = nil,
+        avoidLeadership: Bool = false
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -405,6 +416,8 @@ public struct Config: Sendable, Hashable {
         self.maxCacheBytes = maxCacheBytes
         self.startTimeout = startTimeout
         self.offlineWrites = offlineWrites
+        self.bootstrapExpect = bootstrapExpect
+        self.avoidLeadership = avoidLeadership
     }
 
     var native: QuorumliteFFI.Config {
@@ -457,7 +470,9 @@ public struct Config: Sendable, Hashable {
             failureTimeout: failureTimeout,
             maxCacheBytes: maxCacheBytes,
             startTimeout: startTimeout,
-            offlineWrites: offlineWrites
+            offlineWrites: offlineWrites,
+            bootstrapExpect: bootstrapExpect,
+            avoidLeadership: avoidLeadership
         )
     }
 }

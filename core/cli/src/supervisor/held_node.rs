@@ -16,7 +16,7 @@ use super::running_file::RunningFile;
 use super::supervisor_file::SupervisorFile;
 use super::{say, summary};
 use crate::failure::{Failure, print_error, unusable};
-use crate::paths;
+use crate::{discovery, paths};
 
 /// How long closing waits for the replicated folders to be synced.
 const SYNC_TIME: Duration = Duration::from_secs(5);
@@ -53,7 +53,10 @@ impl HeldNode {
         port_error: Option<&Error>,
     ) -> Result<Option<HeldNode>, Failure> {
         log_warnings()?;
-        let variables = Variables::read()?;
+        let mut variables = Variables::read()?;
+        let discovery = variables.discovery.parse(&mut variables.node, false)?;
+        let flags = &variables.node.flags;
+        let has_peers = flags.join.is_some() || flags.peers.is_some() || discovery.is_some();
         let replication = Replication::prepare(args, &variables)?;
         if args.if_active {
             let Some(ActiveInstance { node, fence }) = job::attach(&replication).await? else {
@@ -68,13 +71,11 @@ impl HeldNode {
         // Opening can take long, and a `run` that starts meanwhile must not become the supervisor.
         let early = listens.then(|| Duty::choose(dir, args, true, port_error)).transpose()?;
         let stays = matches!(early, Some(Duty::Supervise(..)));
-        let node = Node::open(variables.config(dir, stays)?).await?;
+        let node = discovery::open(variables.config(dir, stays)?, discovery).await?;
         let described = async {
             // Without any variables, this process may have attached to a member.
             let is_member = node.status()?.address.is_some();
             let duty = early.map_or_else(|| Duty::choose(dir, args, is_member, port_error), Ok)?;
-            let has_peers =
-                variables.node.flags.join.is_some() || variables.node.flags.peers.is_some();
             summary::print(&replication, &node, is_new, has_peers).await?;
             Ok::<_, Error>((is_member, duty))
         };

@@ -6,6 +6,7 @@ use std::path::Path;
 use clap::{Args, Command, FromArgMatches};
 use quorumlite::{Config, Consistency, Role};
 
+use crate::discovery::DiscoveryArgs;
 use crate::environment::with_variable;
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
@@ -19,6 +20,8 @@ const OTHERS: [&str; 7] = ["DATABASES", "EXTENSION", "RUN", "VFS", "SECRET", "TO
 pub struct Variables {
     #[command(flatten)]
     pub node: NodeOptions,
+    #[command(flatten)]
+    pub discovery: DiscoveryArgs,
     #[arg(long)]
     early_unlock: Option<bool>,
 }

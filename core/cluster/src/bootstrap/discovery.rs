@@ -10,7 +10,7 @@ use quorumlite_base::address::split_address;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_transport::local_network::is_local_network;
-use quorumlite_transport::{CallError, Peer, machines, resolve_service};
+use quorumlite_transport::{CallError, Peer, machines, pinned_address, resolve_service};
 
 use crate::peers::Peers;
 
@@ -90,6 +90,8 @@ impl Peers {
     /// See [`is_own`].
     pub(crate) fn is_own(&self, address: &str) -> bool {
         let advertised = self.replica.address().unwrap_or_default();
+        let pinned = pinned_address(address).map(|at| at.to_string());
+        let address = pinned.as_deref().unwrap_or(address);
         is_own(address, advertised, self.replica.server.as_ref().map(|server| server.local_addr()))
     }
 }

@@ -5,6 +5,10 @@
 //! create a cluster. A node that lost its directory either learns of the existing cluster from a
 //! peer, or waits for the peers that do not respond.
 //!
+//! With `bootstrap_expect`, DNS says who the peers are, and its answer can change. A node that has
+//! reported a set keeps asking the machines of that set, so it cannot help to form a second cluster
+//! with others. Nothing here can tell that two groups have answers with no machine in common.
+//!
 //! Nodes with a file to import take precedence. They append its hash to the digest that they
 //! report, so all peers choose the same node.
 
@@ -20,6 +24,7 @@ use sha2::{Digest, Sha256};
 
 use super::context::{Bootstrap, JoinOptions};
 use crate::config::Config;
+use crate::peers::initial::InitialPeers;
 
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const BACKOFF: Backoff = Backoff::new(MIN_PAUSE, Duration::from_millis(500));
@@ -52,15 +57,18 @@ impl Bootstrap {
         wanted: &JoinOptions,
         deadline: Instant,
     ) -> Result<()> {
-        let peers = &config.peers;
+        let peers = InitialPeers::of(config);
+        peers.check_names().await?;
+        let mut promised = BTreeSet::new();
         let mut failures = 0;
         let warn_at = env::now() + JOIN_WAIT;
         let mut reported = String::new();
         loop {
-            let missing = match self.discover(peers, wanted.import_hash.as_deref()).await? {
+            let import_hash = wanted.import_hash.as_deref();
+            let missing = match self.discover(&peers, &mut promised, import_hash).await? {
                 Discovery::Cluster => {
                     self.join(wanted, deadline).await?;
-                    self.wait_for_all(peers, deadline).await;
+                    self.wait_for_all(peers.count, deadline).await;
                     return Ok(());
                 }
                 Discovery::DifferentFiles(one, other) => {
@@ -80,7 +88,7 @@ impl Bootstrap {
                 }
                 Discovery::Complete { first: true } => {
                     self.bootstrap(wanted, deadline).await?;
-                    return self.wait_for_peers(peers, deadline).await;
+                    return self.wait_for_peers(peers.count, deadline).await;
                 }
                 Discovery::Complete { first: false } => {
                     "the first peer has not created the cluster yet".to_owned()
@@ -102,16 +110,16 @@ impl Bootstrap {
         }
     }
 
-    /// Waits until a majority of `peers` has joined. Writes acknowledged earlier would exist on
-    /// this node only.
-    pub(super) async fn wait_for_peers(&self, peers: &[String], deadline: Instant) -> Result<()> {
+    /// Waits until a majority of the `count` initial peers has joined. Writes acknowledged earlier
+    /// would exist on this node only.
+    pub(super) async fn wait_for_peers(&self, count: usize, deadline: Instant) -> Result<()> {
         // Announcing an address tells the others that they can join.
         self.replica.identity.set_address(self.replica.address.clone());
-        let majority = distinct(peers).len() / 2 + 1;
+        let majority = count / 2 + 1;
         loop {
             let members = self.consensus.membership.members();
             if members.iter().filter(|m| m.role == Role::Voter).count() >= majority {
-                self.wait_for_all(peers, deadline).await;
+                self.wait_for_all(count, deadline).await;
                 return Ok(());
             }
             self.replica.check_running()?;
@@ -126,9 +134,8 @@ impl Bootstrap {
 
     /// Waits briefly for all peers. With two of three joined, the cluster tolerates no failure,
     /// which the caller would not expect.
-    async fn wait_for_all(&self, peers: &[String], deadline: Instant) {
+    async fn wait_for_all(&self, all: usize, deadline: Instant) {
         let until = deadline.min(env::now() + JOIN_WAIT);
-        let all = distinct(peers).len();
         while self.consensus.membership.members().iter().filter(|m| !m.info.joining).count() < all
             && self.replica.stopped().is_none()
             && env::now() + MIN_PAUSE < until
@@ -137,13 +144,20 @@ impl Bootstrap {
         }
     }
 
-    async fn discover(&self, peers: &[String], import_hash: Option<&str>) -> Result<Discovery> {
+    /// `promised` has the addresses of the set that this node has reported, if it has.
+    async fn discover(
+        &self,
+        peers: &InitialPeers,
+        promised: &mut BTreeSet<String>,
+        import_hash: Option<&str>,
+    ) -> Result<Discovery> {
         let me = self.replica.node_id();
         let instance = self.replica.identity.instance();
-        let addresses = distinct(peers);
+        let mut addresses = peers.resolve().await;
+        addresses.extend(promised.iter().cloned());
         // A node may be unable to reach its own advertised address.
         let others: Vec<_> = addresses.iter().filter(|a| !self.peers.is_own(a)).cloned().collect();
-        if others.is_empty() {
+        if others.is_empty() && !peers.has_shared_names {
             return Err(only_itself());
         }
         let mut names = BTreeMap::from([(me.to_owned(), instance.clone())]);
@@ -175,6 +189,11 @@ impl Bootstrap {
                 Err(e) => missing.push(e.message().to_owned()),
             }
         }
+        if addresses.len() != peers.count {
+            let found = Vec::from_iter(addresses.iter().map(String::as_str)).join(", ");
+            let count = peers.count;
+            missing.push(format!("bootstrap_expect is {count}, but peers resolves to: {found}"));
+        }
         if missing.is_empty() && names.len() != addresses.len() {
             missing.push(format!(
                 "{} addresses reach {} nodes, including this one: list each node exactly once",
@@ -193,6 +212,7 @@ impl Bootstrap {
         let Some(peers_digest) = peers_digest else {
             return Ok(Discovery::Waiting(missing.join("; ")));
         };
+        *promised = addresses;
         let mut files = BTreeMap::from([(me, import_hash)]);
         for (address, peer) in &discovered {
             let reported = peer.peers_digest.as_deref().unwrap_or_default();
@@ -214,30 +234,6 @@ impl Bootstrap {
             },
         })
     }
-}
-
-fn distinct(peers: &[String]) -> BTreeSet<String> {
-    peers.iter().cloned().collect()
-}
-
-/// # Errors
-/// `Config` (`CONFIG_INVALID`) if a name resolves to several machines, which could create separate
-/// clusters.
-pub(super) async fn refuse_shared_names(peers: &[String]) -> Result<()> {
-    for peer in peers {
-        // A name that does not resolve yet counts as a missing peer.
-        let Ok(found) = env::socket::look_up(peer).await else { continue };
-        let found: BTreeSet<_> = found.collect();
-        let v4 = found.iter().filter(|address| address.is_ipv4()).count();
-        if v4.max(found.len() - v4) > 1 {
-            return Err(Error::invalid(format!(
-                "{peer} resolves to several machines ({} addresses): peers needs one name or \
-                     address for each node; use shared names only in join",
-                found.len()
-            )));
-        }
-    }
-    Ok(())
 }
 
 fn only_itself() -> Error {

@@ -12,7 +12,6 @@ use quorumlite_transport::Local;
 use tracing::Instrument;
 
 use super::context::{Bootstrap, JoinOptions};
-use super::initial_peers;
 use crate::config::Config;
 use crate::membership::feature_versions::no_feature_version_yet;
 use crate::proto::JoinRequest;
@@ -54,7 +53,6 @@ impl Bootstrap {
             && self.replica.identity.cluster_id().is_none()
             && wanted.role == Role::Voter
         {
-            initial_peers::refuse_shared_names(&config.peers).await?;
             let entered = self.bootstrap_or_join(config, &wanted, deadline).await;
             self.replica.identity.set_peers_digest(None);
             return entered;
@@ -79,10 +77,10 @@ impl Bootstrap {
             } else {
                 self.restart_single_node(&wanted, deadline).await?;
             }
-            return match &config.peers[..] {
-                peers if peers.is_empty() || is_takeover => Ok(()),
-                peers => self.wait_for_peers(peers, deadline).await,
-            };
+            if config.peers.is_empty() || is_takeover {
+                return Ok(());
+            }
+            return self.wait_for_peers(config.initial_members(), deadline).await;
         }
         if !wanted.join.is_empty() && members.is_empty() {
             // The directory may know its cluster from an attempt that has not finished.

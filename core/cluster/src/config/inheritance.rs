@@ -89,6 +89,8 @@ impl Config {
             is_learner: self.role == Role::Learner,
             keeps_role: self.keeps_role,
             failure_domain: self.failure_domain.clone(),
+            bootstrap_expect: self.bootstrap_expect,
+            avoid_leadership: self.avoid_leadership,
             ..Default::default()
         };
         for security in [&self.security].into_iter().chain(&self.token) {
@@ -123,6 +125,8 @@ impl Config {
         self.role = if network.is_learner { Role::Learner } else { Role::Voter };
         self.keeps_role = network.keeps_role;
         self.failure_domain = network.failure_domain;
+        self.bootstrap_expect = network.bootstrap_expect;
+        self.avoid_leadership = network.avoid_leadership;
     }
 }
 
@@ -245,6 +249,8 @@ mod tests {
             .listen("0.0.0.0:1")
             .advertise("a:1")
             .peers(["a:1", "b:1"])
+            .bootstrap_expect(3)
+            .avoid_leadership(true)
             .secret("new")
             .accepted_secrets(["old"])
             .announce(true)

@@ -10,7 +10,7 @@ mod testing;
 mod url;
 mod validate;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use quorumlite_sqlite::sqlite_defaults;
 use quorumlite_transport::Security;
 pub use sharing::Ports;
 pub use url::Url;
+pub(crate) use validate::shared_name;
 
 use crate::config::http_options::HttpOptions;
 use crate::import_file::ImportFile;
@@ -54,6 +55,7 @@ pub struct Config {
     pub join: Vec<String>,
     #[doc(hidden)]
     pub peers: Vec<String>,
+    pub(crate) bootstrap_expect: Option<u32>,
     security: Security,
     accepted_secrets: Secrets,
     /// A [`Security::Token`].
@@ -64,6 +66,7 @@ pub struct Config {
     pub(crate) insecure: bool,
     pub(crate) announce: bool,
     pub(crate) read_leases: bool,
+    pub(crate) avoid_leadership: bool,
     #[doc(hidden)]
     pub database: Option<String>,
     #[doc(hidden)]
@@ -89,7 +92,8 @@ pub struct Config {
     pub max_cache_bytes: u64,
     pub(crate) check_interval: Duration,
     pub(crate) failure_timeout: Duration,
-    pub(crate) start_timeout: Duration,
+    #[doc(hidden)]
+    pub start_timeout: Duration,
     pub(crate) webhooks: WebhookOptions,
     #[doc(hidden)]
     pub http: HttpOptions,
@@ -153,7 +157,7 @@ impl Config {
 
     /// The addresses of all initial nodes of the cluster, including this one. Give each node the
     /// same list. They may start in any order. The first start needs all of them; later starts need
-    /// only a majority.
+    /// only a majority. With `bootstrap_expect`, one DNS name can stand for all of them.
     pub fn peers(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.peers = addresses.into_iter().map(Into::into).collect();
         self
@@ -471,6 +475,22 @@ impl Config {
         self.offline_writes = offline_writes;
         self
     }
+
+    /// The number of initial nodes, at least 2. `peers` may then have a DNS name with several
+    /// addresses, or a service name such as `_quorumlite._tcp.example.com`. The cluster forms once
+    /// exactly this many nodes have found each other. Nodes that start later join it.
+    pub fn bootstrap_expect(mut self, count: u32) -> Self {
+        self.bootstrap_expect = Some(count);
+        self
+    }
+
+    /// Makes this voter hand leadership to another one as soon as that can take it. Use it on a
+    /// small or distant machine that only completes the majority. It still stores all data, and
+    /// leads while no other voter can.
+    pub fn avoid_leadership(mut self, avoid: bool) -> Self {
+        self.avoid_leadership = avoid;
+        self
+    }
 }
 
 impl Config {
@@ -499,6 +519,7 @@ impl Config {
             advertise: None,
             join: Vec::new(),
             peers: Vec::new(),
+            bootstrap_expect: None,
             security: Security::Plain,
             accepted_secrets: Secrets(Vec::new()),
             token: None,
@@ -508,6 +529,7 @@ impl Config {
             insecure: false,
             announce: false,
             read_leases: true,
+            avoid_leadership: false,
             database: None,
             socket: true,
             role: Role::Voter,
@@ -611,6 +633,12 @@ impl Config {
         let has_others = !self.join.is_empty() || !self.peers.is_empty();
         let is_first_start = !has_cluster && has_others && !self.is_dial_out();
         if is_first_start { self.start_timeout } else { self.timeout }
+    }
+
+    /// How many nodes form the cluster together; 0 without `peers`.
+    pub(crate) fn initial_members(&self) -> usize {
+        let listed = BTreeSet::from_iter(&self.peers).len();
+        self.bootstrap_expect.map_or(listed, |count| count as usize)
     }
 
     /// Whether a cluster that this node creates starts from a backup or an imported file.

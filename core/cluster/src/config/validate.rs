@@ -171,6 +171,8 @@ impl Config {
                 (is_standalone && self.role == Role::Learner, "role=\"learner\""),
                 (!self.failure_domain.is_empty(), "failure_domain"),
                 (self.voters.is_some(), "voters"),
+                (self.bootstrap_expect.is_some(), "bootstrap_expect"),
+                (self.avoid_leadership, "avoid_leadership"),
             ] {
                 if given {
                     return Err(Error::invalid(format!(
@@ -194,19 +196,10 @@ impl Config {
                 )));
             }
         }
-        for (option, addresses) in [("join", &self.join), ("peers", &self.peers)] {
-            for address in addresses {
-                if !is_service(address) {
-                    validate_address(option, address, false)?;
-                } else if option != "join" {
-                    return Err(Error::invalid(format!(
-                        "{address} resolves to several nodes, and DNS may give each a different \
-                         answer: peers needs one address for each node; use service names only in \
-                         join"
-                    )));
-                }
-            }
+        for address in self.join.iter().filter(|address| !is_service(address)) {
+            validate_address("join", address, false)?;
         }
+        self.validate_peers()?;
         if self.role == Role::Learner && !self.peers.is_empty() {
             return Err(Error::invalid(
                 "a learner can only join an existing cluster: set join instead of peers, and \
@@ -241,6 +234,32 @@ impl Config {
                      encryption; add secret=\"a long random string\" (the same on every node) or \
                      ca, cert and key, or set insecure=True if the network itself is trusted"
             )));
+        }
+        Ok(())
+    }
+
+    fn validate_peers(&self) -> Result<()> {
+        if self.bootstrap_expect.is_some_and(|count| count < 2) {
+            return Err(Error::invalid(
+                "bootstrap_expect must be at least 2: omit it and peers for a single-node cluster",
+            ));
+        }
+        if self.bootstrap_expect.is_some() && self.peers.is_empty() {
+            return Err(Error::invalid(
+                "bootstrap_expect requires peers: set that to the DNS name of the nodes, such as \
+                 \"db.example.com:7001\"",
+            ));
+        }
+        for address in &self.peers {
+            if !is_service(address) {
+                validate_address("peers", address, false)?;
+            } else if is_local_network(address) {
+                return Err(Error::invalid(format!(
+                    "{address} finds only the members of an existing cluster: use it in join"
+                )));
+            } else if self.bootstrap_expect.is_none() {
+                return Err(shared_name(address));
+            }
         }
         Ok(())
     }
@@ -311,6 +330,8 @@ impl Config {
             ("join", digest(&self.join)),
             ("peers", digest(&self.peers)),
             ("failure_timeout", digest(&self.failure_timeout)),
+            ("bootstrap_expect", digest(&self.bootstrap_expect)),
+            ("avoid_leadership", digest(&self.avoid_leadership)),
         ]
     }
 
@@ -349,6 +370,14 @@ impl Config {
         digests.extend(self.digests());
         digests
     }
+}
+
+/// The error for a name in `peers` that stands for an unknown number of nodes.
+pub(crate) fn shared_name(name: &str) -> Error {
+    Error::invalid(format!(
+        "{name} resolves to several machines, and DNS may give each a different answer: set \
+         bootstrap_expect to their number, or list one address for each node in peers"
+    ))
 }
 
 fn digest(value: &dyn std::fmt::Debug) -> Vec<u8> {

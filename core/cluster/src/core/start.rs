@@ -44,6 +44,7 @@ use crate::membership::feature_versions::{self, VersionUpgrade};
 use crate::membership::service::MembershipService;
 use crate::membership::{removal, voter_manager};
 use crate::peers::Peers;
+use crate::peers::initial::InitialPeers;
 use crate::pending_writes::PendingWrites;
 use crate::proto::LeaderOptions;
 use crate::replica::Replica;
@@ -154,7 +155,7 @@ fn create_services(
     request_ids: Arc<RequestIds>,
     events: &Events,
 ) -> Arc<Services> {
-    let peers = Peers::new(&replica, http_url, LeaderOptions::of(config));
+    let peers = Peers::new(&replica, http_url, LeaderOptions::of(config), config.avoid_leadership);
     let router = Router::new(&replica, &peers);
     let read_lease = ReadLeaseKeeper::new(&replica);
     let pending_writes = PendingWrites::new(&replica, &pool, events);
@@ -191,7 +192,7 @@ impl Starting {
         let Services { replica, consensus, peers, reads, writes, databases, .. } = &*services;
         let Services { membership, backups, .. } = &*services;
         let outbox = Outbox::new(replica, writes, &databases.pending_writes);
-        let upgrade = VersionUpgrade::new(replica, peers, config.peers.clone());
+        let upgrade = VersionUpgrade::new(replica, peers, InitialPeers::of(config));
         let counters = databases.sessions.counters.clone();
         let observer = Observer::new(replica, peers, events.clone(), counters);
         let clients = Tasks::default();

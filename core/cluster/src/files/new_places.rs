@@ -6,7 +6,7 @@
 //! being new when nothing is left to adopt, or when any member says that it has: the files of a
 //! machine that joins later are leftovers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -86,7 +86,7 @@ impl NewPlaces {
             adopter: adopter.clone(),
             checker: checker.clone(),
             offers: Arc::default(),
-            initial_members: BTreeSet::from_iter(&config.peers).len(),
+            initial_members: config.initial_members(),
             choices: AtomicU64::new(0),
             obstacle: Mutex::default(),
         }

@@ -35,7 +35,10 @@ impl MembershipService {
     ) -> Result<proto::MemberResponse> {
         // Confirm leadership even for a no-op.
         let mut index = self.consensus.log_barrier().await?;
-        if self.replica.identity.feature_version() == 0 {
+        // A node can be elected before the answer to its own join arrives. It learns the feature
+        // version only afterwards.
+        let is_own = request.instance == self.replica.identity.instance();
+        if self.replica.identity.feature_version() == 0 && !is_own {
             return Err(no_feature_version_yet());
         }
         // Refuse now: a voter that joined and then failed to open would count towards the quorum.

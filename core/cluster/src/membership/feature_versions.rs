@@ -14,6 +14,7 @@ use quorumlite_transport::Local;
 use tracing::Instrument;
 
 use crate::peers::Peers;
+use crate::peers::initial::InitialPeers;
 use crate::replica::Replica;
 use quorumlite_consensus::{Consensus, CurrentMembership, MemberEntry};
 
@@ -27,15 +28,14 @@ pub(crate) struct VersionUpgrade {
     consensus: Arc<Consensus>,
     peers: Arc<Peers>,
     replica: Arc<Replica>,
-    /// The addresses in the `peers` option.
-    initial_peers: Vec<String>,
+    initial_peers: InitialPeers,
 }
 
 impl VersionUpgrade {
     pub(crate) fn new(
         replica: &Arc<Replica>,
         peers: &Arc<Peers>,
-        initial_peers: Vec<String>,
+        initial_peers: InitialPeers,
     ) -> Arc<Self> {
         Arc::new(Self {
             consensus: replica.consensus.clone(),
@@ -100,13 +100,13 @@ impl VersionUpgrade {
 
     /// The newest feature version of each initial peer yet to join; `None` if unreachable.
     async fn supported_by_initial_peers(&self, members: &[MemberEntry]) -> Vec<Option<u32>> {
-        if members.len() >= self.initial_peers.len() {
+        if members.len() >= self.initial_peers.count {
             return Vec::new();
         }
         let is_other = |address: &&String| {
             !self.peers.is_own(address) && !members.iter().any(|m| m.info.address == **address)
         };
-        let others = self.initial_peers.iter().filter(is_other).cloned().collect();
+        let others = self.initial_peers.resolve().await.iter().filter(is_other).cloned().collect();
         let handshakes = self.peers.handshake_all(others).await.into_iter();
         handshakes
             // A peer that announces an address was already a member.

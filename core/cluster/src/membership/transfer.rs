@@ -63,8 +63,15 @@ impl MembershipService {
         if member.role == Role::Learner {
             return Err(refused(node_id, "it is a learner: promote it first"));
         }
-        if !self.peers.is_reachable(member).await {
+        if node_id == self.replica.node_id() {
+            return Ok(term);
+        }
+        let Some(answer) = self.peers.ping_member(member).await else {
             return Err(refused(node_id, "it is unreachable: start it, or choose another voter"));
+        };
+        if answer.avoids_leadership {
+            let reason = "it has the option avoid_leadership: choose another voter";
+            return Err(refused(node_id, reason));
         }
         self.consensus.leadership.transfer_leadership(node_id).await?;
         Ok(term)

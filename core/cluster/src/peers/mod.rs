@@ -3,6 +3,7 @@
 //! They are polled every five seconds and whenever a connection closes. The offsets keep a leader
 //! with a fast clock from moving log time into the future.
 
+pub(crate) mod initial;
 mod leader_options;
 pub(crate) mod network_paths;
 pub(crate) mod problem;
@@ -64,6 +65,7 @@ pub(crate) struct PeerHealth {
     /// See [`supervisors::application`].
     pub application: Option<&'static str>,
     pub has_read_lease: bool,
+    pub avoids_leadership: bool,
 }
 
 /// Pings the other members and remembers their last responses.
@@ -71,6 +73,8 @@ pub struct Peers {
     consensus: Arc<Consensus>,
     pub(crate) replica: Arc<Replica>,
     pub(crate) paths: Arc<NetworkPaths>,
+    /// This node's option `avoid_leadership`.
+    pub(crate) avoids_leadership: bool,
     opened: Instant,
     /// By member ID. `None` for a member that did not respond.
     health: Mutex<BTreeMap<String, Option<PeerHealth>>>,
@@ -92,11 +96,13 @@ impl Peers {
         replica: &Arc<Replica>,
         http_url: Option<String>,
         options: LeaderOptions,
+        avoids_leadership: bool,
     ) -> Arc<Self> {
         Arc::new(Self {
             consensus: replica.consensus.clone(),
             replica: replica.clone(),
             paths: NetworkPaths::new(replica),
+            avoids_leadership,
             opened: env::now(),
             health: Mutex::default(),
             http_urls: Mutex::new(BTreeMap::from([(replica.node_id().to_owned(), http_url)])),
@@ -193,6 +199,7 @@ impl Peers {
             backups: pong.backups,
             application,
             has_read_lease: pong.has_read_lease,
+            avoids_leadership: pong.avoids_leadership,
         })
     }
 
@@ -416,6 +423,7 @@ impl Peers {
             options: self.options(self.replica.node_id()),
             backups,
             has_read_lease: self.replica.memory().read_lease.index().is_some(),
+            avoids_leadership: self.avoids_leadership,
             ..pong
         }))
     }

@@ -1,22 +1,18 @@
 //! [`Endpoint`]: encodes, signs and posts batches.
 
 use std::error::Error as StdError;
-use std::fmt::Display;
-use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorumlite_base::changes::{Commit, Webhook};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use reqwest::{Client, RequestBuilder, Url, redirect};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 
 use super::body;
 use super::options::{Origin, WebhookOptions};
 use super::signature::Signer;
-use quorumlite_transport::http_client::{self, Failure};
+use quorumlite_transport::http_client::{self, Failure, PemFile, TlsFiles};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -120,17 +116,12 @@ fn tls(
     options: &WebhookOptions,
     default_roots: Option<RootCertStore>,
 ) -> Result<ClientConfig, Failure> {
-    let tls = http_client::tls(options.ca.as_deref().map(roots).transpose()?.or(default_roots))?;
-    Ok(match (&options.cert, &options.key) {
-        (None, None) => tls.with_no_client_auth(),
-        (Some(cert), Some(file)) => {
-            let key =
-                PrivateKeyDer::from_pem_file(file).map_err(|e| unusable("webhook_key", file, e))?;
-            tls.with_client_auth_cert(certificates("webhook_cert", cert)?, key)
-                .map_err(|e| unusable("webhook_key", file, e))?
-        }
-        _ => return Err("set both webhook_cert and webhook_key, or neither".into()),
-    })
+    let files = TlsFiles {
+        ca: PemFile { option: "webhook_ca", path: options.ca.clone() },
+        cert: PemFile { option: "webhook_cert", path: options.cert.clone() },
+        key: PemFile { option: "webhook_key", path: options.key.clone() },
+    };
+    files.load(default_roots)
 }
 
 fn client(options: &WebhookOptions) -> Result<Client, Failure> {
@@ -142,26 +133,4 @@ fn client(options: &WebhookOptions) -> Result<Client, Failure> {
         // The pool's timer would wake an idle node.
         .pool_idle_timeout(None);
     Ok(client.build()?)
-}
-
-fn roots(file: &Path) -> Result<RootCertStore, Failure> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates("webhook_ca", file)? {
-        roots.add(certificate).map_err(|e| unusable("webhook_ca", file, e))?;
-    }
-    Ok(roots)
-}
-
-fn certificates(option: &str, file: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    let all: Vec<_> = CertificateDer::pem_file_iter(file)
-        .and_then(Iterator::collect)
-        .map_err(|e| unusable(option, file, e))?;
-    if all.is_empty() {
-        return Err(unusable(option, file, "it contains no certificate in PEM format"));
-    }
-    Ok(all)
-}
-
-fn unusable(option: &str, file: &Path, reason: impl Display) -> Failure {
-    format!("{option}=\"{}\" cannot be used: {reason}", file.display()).into()
 }

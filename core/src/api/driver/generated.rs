@@ -49,6 +49,8 @@ pub(super) const URL_OPTIONS: &[(&str, &str)] = &[
     ("max_cache_bytes", "u64"),
     ("start_timeout", "duration"),
     ("offline_writes", "bool"),
+    ("bootstrap_expect", "u32"),
+    ("avoid_leadership", "bool"),
 ];
 
 /// Sets one of [`URL_OPTIONS`] to a value of its kind.
@@ -98,6 +100,8 @@ pub(super) fn set(config: Config, name: &str, value: UrlValue) -> Result<Config>
         ("max_cache_bytes", UrlValue::Integer(v)) => config.max_cache_bytes(v),
         ("start_timeout", UrlValue::Seconds(v)) => config.start_timeout(seconds(name, v)?),
         ("offline_writes", UrlValue::Bool(v)) => config.offline_writes(v),
+        ("bootstrap_expect", UrlValue::Integer(v)) => config.bootstrap_expect(count(name, v)?),
+        ("avoid_leadership", UrlValue::Bool(v)) => config.avoid_leadership(v),
         _ => config,
     })
 }

@@ -18,6 +18,8 @@ pub(crate) enum Fault {
     NoSpaceFor(u64),
     /// Its disk is slow, or it applies entries much later than a majority.
     Slow,
+    /// It has the option `avoid_leadership`.
+    AvoidsLeadership,
 }
 
 /// The health of the voters, as the leader sees it.
@@ -44,6 +46,8 @@ pub(super) struct Voter {
     pub is_impaired: bool,
     /// It is worse off than the leader in a way that rules out any transfer, even by an operator.
     pub is_unfit: bool,
+    /// It would hand leadership on, so any other successor is better.
+    pub avoids_leadership: bool,
 }
 
 /// How a leader gives up leadership.
@@ -74,17 +78,23 @@ fn remedy(fault: Fault, voters: &Voters) -> Option<Action> {
             .others
             .iter()
             .filter(|voter| voter.can_lead() && !voter.has_unusable_database)
-            .max_by_key(|voter| voter.applied_index),
+            .max_by_key(|voter| (!voter.avoids_leadership, voter.applied_index)),
         // The next two need a majority without this node, or no other leader would do better.
         Fault::NoSpaceFor(bytes) => voters
             .majority_with(|voter| voter.writable_bytes >= Some(bytes))?
             .into_iter()
             .filter(|voter| voter.can_lead())
-            .max_by_key(|voter| voter.writable_bytes),
+            .max_by_key(|voter| (!voter.avoids_leadership, voter.writable_bytes)),
         Fault::Slow => voters
             .fast_majority()?
             .into_iter()
             .filter(|voter| voter.can_lead())
+            .max_by_key(|voter| (!voter.avoids_leadership, voter.applied_index)),
+        Fault::AvoidsLeadership => voters
+            .others
+            .iter()
+            .filter(|voter| voter.can_lead() && !voter.avoids_leadership)
+            .filter(|voter| voter.has_fast_disk && !voter.has_unusable_database)
             .max_by_key(|voter| voter.applied_index),
     };
     successor.map(|voter| Action::Transfer(voter.node_id.clone()))
@@ -126,6 +136,7 @@ impl fmt::Display for Fault {
             Fault::UnusableDatabase => "it cannot use a database",
             Fault::NoSpaceFor(_) => "it has no disk space for a write",
             Fault::Slow => "it is slower than the other voters",
+            Fault::AvoidsLeadership => "it has the option avoid_leadership",
         })
     }
 }

@@ -21,6 +21,8 @@ enum State {
     Unusable,
     Impaired,
     Unfit,
+    /// It has the option `avoid_leadership`, and is ahead.
+    Avoiding,
     Down,
 }
 
@@ -33,6 +35,7 @@ fn voter(node_id: String, state: State) -> Option<Voter> {
         has_unusable_database: false,
         is_impaired: false,
         is_unfit: false,
+        avoids_leadership: false,
     };
     match state {
         Sound => {}
@@ -45,6 +48,10 @@ fn voter(node_id: String, state: State) -> Option<Voter> {
         Unusable => voter.has_unusable_database = true,
         Impaired => voter.is_impaired = true,
         Unfit => voter.is_unfit = true,
+        Avoiding => {
+            voter.avoids_leadership = true;
+            voter.applied_index += 1;
+        }
         Down => return None,
     }
     Some(voter)
@@ -97,6 +104,15 @@ fn a_leader_gives_way_only_to_voters_that_are_better_off() {
         (Slow, &[Ahead, Impaired], None),
         (Slow, &[Unfit, Unfit], None),
         (Slow, &[Ahead], None),
+        // The successor must not have a reason to hand leadership back.
+        (AvoidsLeadership, &[Sound, Down], to("n2")),
+        (AvoidsLeadership, &[Behind, Avoiding], to("n2")),
+        (AvoidsLeadership, &[Avoiding, Delayed, Unusable, Impaired, Unfit], None),
+        // A voter that avoids leadership takes it only as the last one.
+        (Slow, &[Sound, Avoiding], to("n2")),
+        (NoSpaceFor(WRITE), &[Sound, Avoiding], to("n2")),
+        (UnusableDatabase, &[Sound, Avoiding], to("n2")),
+        (UnusableDatabase, &[Down, Avoiding], to("n3")),
     ];
     for (fault, others, expected) in table {
         let action = decide(&[*fault], &voters(others)).map(|(_, action)| action);

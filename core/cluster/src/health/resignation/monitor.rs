@@ -14,6 +14,8 @@ use crate::writes::Writes;
 
 /// The pause after a comparison has found no fast majority, because each makes all disks sync.
 const COMPARISON_PAUSE: Duration = Duration::from_millis(800);
+/// How often a leader that avoids leadership looks for a successor.
+const HANDOVER_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) struct Monitor {
     peers: Arc<Peers>,
@@ -30,6 +32,8 @@ struct Symptoms {
     comparison: Option<Comparison>,
     /// When a comparison has last found no fast majority.
     shared_delay: Option<Instant>,
+    /// When this node has last looked for a successor because it avoids leadership.
+    last_handover: Option<Instant>,
 }
 
 impl Monitor {
@@ -78,6 +82,9 @@ impl Monitor {
         if self.stays_unusable() {
             faults.push(Fault::UnusableDatabase);
         }
+        if self.is_handover_due() {
+            faults.push(Fault::AvoidsLeadership);
+        }
         if faults.is_empty() && self.symptoms.comparison.is_none() {
             return;
         }
@@ -110,6 +117,7 @@ impl Monitor {
                 has_unusable_database: answer.has_unusable_database,
                 is_impaired: answer.impaired,
                 is_unfit: answer.is_unfit,
+                avoids_leadership: answer.avoids_leadership,
             });
         }
         Voters { count, leader_index, others }
@@ -133,6 +141,15 @@ impl Monitor {
         }
         let since = *self.symptoms.unusable_since.get_or_insert_with(env::now);
         env::since(since) >= self.peers.replica.consensus.timing().unusable_time()
+    }
+
+    fn is_handover_due(&mut self) -> bool {
+        let last = &mut self.symptoms.last_handover;
+        if !self.peers.avoids_leadership || last.is_some_and(|at| env::since(at) < HANDOVER_PAUSE) {
+            return false;
+        }
+        *last = Some(env::now());
+        true
     }
 
     /// Begins to compare this delayed leader with the other voters, unless it does so already.
@@ -167,6 +184,9 @@ impl Monitor {
         let leadership = &self.peers.replica.consensus.leadership;
         match action {
             Action::Transfer(successor) => match leadership.transfer_leadership(&successor).await {
+                Ok(()) if fault == Fault::AvoidsLeadership => {
+                    tracing::info!(successor, "this leader hands over, because {fault}");
+                }
                 Ok(()) => tracing::warn!(successor, "this leader hands over, because {fault}"),
                 Err(error) => tracing::debug!(%error, "this leader stays, although {fault}"),
             },

@@ -116,7 +116,7 @@ public data class Config(
     /**
      * The addresses of all initial nodes of the cluster, including this one. Give each node the
      * same list. They may start in any order. The first start needs all of them; later starts
-     * need only a majority.
+     * need only a majority. With `bootstrapExpect`, one DNS name can stand for all of them.
      */
     val peers: List<String> = emptyList(),
     /** A secret that all nodes share. It encrypts and authenticates their connections. */
@@ -331,12 +331,24 @@ public data class Config(
      * ignore it.
      */
     val offlineWrites: Boolean = false,
+    /**
+     * The number of initial nodes, at least 2. `peers` may then have a DNS name with several
+     * addresses, or a service name such as `_quorumlite._tcp.example.com`. The cluster forms
+     * once exactly this many nodes have found each other. Nodes that start later join it.
+     */
+    val bootstrapExpect: Int? = null,
+    /**
+     * Makes this voter hand leadership to another one as soon as that can take it. Use it on a
+     * small or distant machine that only completes the majority. It still stores all data, and
+     * leads while no other voter can.
+     */
+    val avoidLeadership: Boolean = false,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = mapOf("dir" to dir, "nodeId" to nodeId, "listen" to listen, "advertise" to advertise, "join" to join, "peers" to peers, "secret" to secret?.let { "..." }, "ca" to ca, "cert" to cert, "key" to key, "insecure" to insecure, "role" to role, "timeout" to timeout, "consistency" to consistency, "maxLogBytes" to maxLogBytes, "checkInterval" to checkInterval, "failureDomain" to failureDomain, "voters" to voters, "announce" to announce, "socket" to socket, "backups" to backups, "restore" to restore, "credentials" to credentials.keys, "webhookCa" to webhookCa, "webhookCert" to webhookCert, "webhookKey" to webhookKey, "http" to http, "httpAdvertise" to httpAdvertise, "httpUsers" to httpUsers, "httpAllowAnonymous" to httpAllowAnonymous, "httpCert" to httpCert, "httpKey" to httpKey, "httpClientCa" to httpClientCa, "httpOrigins" to httpOrigins, "httpHosts" to httpHosts, "httpStoredValues" to httpStoredValues, "rqliteDefaults" to rqliteDefaults, "secureDelete" to secureDelete, "exclusive" to exclusive, "acceptedSecrets" to acceptedSecrets.map { "..." }, "maxDatabaseBytes" to maxDatabaseBytes, "importFile" to importFile, "token" to token?.let { "..." }, "readLeases" to readLeases, "database" to database, "failureTimeout" to failureTimeout, "maxCacheBytes" to maxCacheBytes, "startTimeout" to startTimeout, "offlineWrites" to offlineWrites).entries.joinToString(prefix = "Config(", postfix = ")")
+    override fun toString(): String = mapOf("dir" to dir, "nodeId" to nodeId, "listen" to listen, "advertise" to advertise, "join" to join, "peers" to peers, "secret" to secret?.let { "..." }, "ca" to ca, "cert" to cert, "key" to key, "insecure" to insecure, "role" to role, "timeout" to timeout, "consistency" to consistency, "maxLogBytes" to maxLogBytes, "checkInterval" to checkInterval, "failureDomain" to failureDomain, "voters" to voters, "announce" to announce, "socket" to socket, "backups" to backups, "restore" to restore, "credentials" to credentials.keys, "webhookCa" to webhookCa, "webhookCert" to webhookCert, "webhookKey" to webhookKey, "http" to http, "httpAdvertise" to httpAdvertise, "httpUsers" to httpUsers, "httpAllowAnonymous" to httpAllowAnonymous, "httpCert" to httpCert, "httpKey" to httpKey, "httpClientCa" to httpClientCa, "httpOrigins" to httpOrigins, "httpHosts" to httpHosts, "httpStoredValues" to httpStoredValues, "rqliteDefaults" to rqliteDefaults, "secureDelete" to secureDelete, "exclusive" to exclusive, "acceptedSecrets" to acceptedSecrets.map { "..." }, "maxDatabaseBytes" to maxDatabaseBytes, "importFile" to importFile, "token" to token?.let { "..." }, "readLeases" to readLeases, "database" to database, "failureTimeout" to failureTimeout, "maxCacheBytes" to maxCacheBytes, "startTimeout" to startTimeout, "offlineWrites" to offlineWrites, "bootstrapExpect" to bootstrapExpect, "avoidLeadership" to avoidLeadership).entries.joinToString(prefix = "Config(", postfix = ")")
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -389,6 +401,8 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     maxCacheBytes = maxCacheBytes?.let { bytes(it, "maxCacheBytes") },
     startTimeout = startTimeout?.let { seconds(it, "startTimeout") },
     offlineWrites = offlineWrites,
+    bootstrapExpect = bootstrapExpect?.let { count(it, "bootstrapExpect") },
+    avoidLeadership = avoidLeadership,
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */

@@ -51,5 +51,7 @@ final class Generated {
             "failure_timeout",
             "max_cache_bytes",
             "start_timeout",
-            "offline_writes");
+            "offline_writes",
+            "bootstrap_expect",
+            "avoid_leadership");
 }

@@ -47,7 +47,7 @@ public class ConfigBuilder(dir: String) {
     /**
      * The addresses of all initial nodes of the cluster, including this one. Give each node the
      * same list. They may start in any order. The first start needs all of them; later starts
-     * need only a majority.
+     * need only a majority. With `bootstrapExpect`, one DNS name can stand for all of them.
      */
     public fun peers(value: List<String>): ConfigBuilder =
         apply { config = config.copy(peers = value.toList()) }
@@ -350,4 +350,20 @@ public class ConfigBuilder(dir: String) {
      */
     public fun offlineWrites(value: Boolean): ConfigBuilder =
         apply { config = config.copy(offlineWrites = value) }
+
+    /**
+     * The number of initial nodes, at least 2. `peers` may then have a DNS name with several
+     * addresses, or a service name such as `_quorumlite._tcp.example.com`. The cluster forms
+     * once exactly this many nodes have found each other. Nodes that start later join it.
+     */
+    public fun bootstrapExpect(value: Int): ConfigBuilder =
+        apply { config = config.copy(bootstrapExpect = value) }
+
+    /**
+     * Makes this voter hand leadership to another one as soon as that can take it. Use it on a
+     * small or distant machine that only completes the majority. It still stores all data, and
+     * leads while no other voter can.
+     */
+    public fun avoidLeadership(value: Boolean): ConfigBuilder =
+        apply { config = config.copy(avoidLeadership = value) }
 }

@@ -1,0 +1,278 @@
+"""Identical machines form one cluster through real DNS, Consul and etcd servers."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from conftest import HANG, find_free_port
+from machines import HTTP, TOOL, eventually
+from skips import require_root, skip_without
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(sys.platform != "linux", reason="it needs several loopback addresses"),
+]
+
+NAME_SERVER = "127.0.77.53"
+SERVICE = "_quorumlite._tcp.db.test"
+APPLICATION = """
+import signal, sqlite3
+sqlite3.connect("app.db").execute("CREATE TABLE IF NOT EXISTS t(v)")
+print("the application runs", flush=True)
+signal.pause()
+"""
+
+
+class Site:
+    """Starts processes in one folder, and kills them at the end of the test."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.port = find_free_port()
+        self.variables = {"QUORUMLITE_SECRET": "correct horse"}
+        # A command that starts the nodes, for example with another name server.
+        self.launcher: list[str] = []
+        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+
+    def spawn(self, name: str, *command: str, **variables: str) -> None:
+        (self.folder / name).mkdir(exist_ok=True)
+        with open(self.folder / name / "output", "wb") as output:
+            self.processes[name] = subprocess.Popen(
+                command,
+                cwd=self.folder / name,
+                env=os.environ | self.variables | variables,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+            )
+
+    def kill(self, name: str) -> None:
+        process = self.processes.pop(name)
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+        print(f"--- {name}\n{self.output(name)[-3000:]}")
+
+    def output(self, name: str) -> str:
+        return (self.folder / name / "output").read_text()
+
+    def address(self, number: int) -> str:
+        return f"127.0.77.{number}:{self.port}"
+
+    def start(self, *numbers: int, command: tuple[str, ...] = (), **options: object) -> None:
+        """Start machines that differ only in their addresses."""
+        variables = {f"QUORUMLITE_{name.upper()}": str(value) for name, value in options.items()}
+        arguments = command or ("serve", "app.db.quorumlite")
+        for number in numbers:
+            variables["QUORUMLITE_LISTEN"] = self.address(number)
+            self.spawn(f"n{number}", *self.launcher, *TOOL, *arguments, **variables)
+
+    def wait_for(self, number: int, text: str) -> None:
+        eventually(lambda: text in self.output(f"n{number}"))
+
+    def wipe(self, *numbers: int) -> None:
+        for number in numbers:
+            self.kill(f"n{number}")
+            shutil.rmtree(self.folder / f"n{number}")
+
+    def status(self, number: int) -> Any:
+        directory = self.folder / f"n{number}" / "app.db.quorumlite"
+        command = [*TOOL, "status", "--json", str(directory)]
+        return json.loads(subprocess.check_output(command, timeout=HANG))
+
+    def cluster_of(self, *numbers: int) -> str:
+        """Wait until these machines are ready, and return the ID that they must share."""
+        for number in numbers:
+            self.wait_for(number, " is ready at ")
+        (cluster_id,) = {self.status(number)["cluster_id"] for number in numbers}
+        return str(cluster_id)
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    site = Site(tmp_path)
+    yield site
+    for name in list(site.processes):
+        site.kill(name)
+
+
+def program(name: str) -> str:
+    return shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin") or skip_without(name)
+
+
+@pytest.fixture
+def publish(site: Site) -> Callable[[dict[str, list[int]]], None]:
+    """A function that sets the machines behind each name. `SERVICE` has those of db.test."""
+    require_root()
+    dnsmasq = program("dnsmasq")
+    resolver = site.folder / "resolv.conf"
+    resolver.write_text(f"nameserver {NAME_SERVER}\n")
+    script = f'mount --bind {resolver} /etc/resolv.conf && exec "$@"'
+    site.launcher = ["unshare", "--mount", "sh", "-c", script, "sh"]
+
+    def publish(names: dict[str, list[int]]) -> None:
+        if "dns" in site.processes:
+            site.kill("dns")
+        flags = ["--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts"]
+        flags += ["--bind-interfaces", f"--listen-address={NAME_SERVER}", "--local=/test/"]
+        for name, numbers in names.items():
+            flags += [f"--host-record={name},127.0.77.{number}" for number in numbers]
+        for number in names.get("db.test", []):
+            flags.append(f"--host-record=n{number}.test,127.0.77.{number}")
+            flags.append(f"--srv-host={SERVICE},n{number}.test,{site.port}")
+        site.spawn("dns", dnsmasq, *flags)
+        eventually(lambda: "started" in site.output("dns"))
+
+    return publish
+
+
+@pytest.mark.parametrize("record", ["A", "SRV"])
+def test_the_machines_behind_a_name_form_one_cluster(site: Site, publish: Any, record: str) -> None:
+    options = {"peers": SERVICE if record == "SRV" else f"db.test:{site.port}"}
+    options["bootstrap_expect"] = "3"
+    publish({"db.test": [1, 2]})
+    site.start(1, 2, 3, **options)
+    site.wait_for(1, "bootstrap_expect is 3, but peers resolves to")
+    publish({"db.test": [1, 2, 3]})
+    cluster_id = site.cluster_of(1, 2, 3)
+    assert site.status(1)["failures_tolerated"] == 1
+
+    publish({"db.test": [1, 2, 3, 4]})
+    site.start(4, **options)
+    assert site.cluster_of(4) == cluster_id
+
+    # The one machine that still has the data is down.
+    site.wipe(1, 2, 3)
+    site.kill("n4")
+    site.start(1, 2, 3, **options)
+    site.wait_for(1, "waiting for the peers")
+    assert not any(" is ready" in site.output(f"n{number}") for number in (1, 2, 3))
+
+
+def test_a_machine_does_not_change_over_to_another_set(site: Site, publish: Any) -> None:
+    """The others of its first set may be forming a cluster that counts on it."""
+
+    def start(number: int, name: str) -> None:
+        site.start(number, peers=f"{name}.test:{site.port}", bootstrap_expect=2)
+
+    publish({"first.test": [1, 2], "second.test": [2, 9]})
+    start(2, "second")
+    start(1, "first")
+    site.wait_for(1, "has not discovered the same nodes")
+    publish({"first.test": [1, 3], "second.test": [2, 9]})
+    start(3, "first")
+    site.wait_for(3, "has not discovered the same nodes")
+    assert " is ready" not in site.output("n1")
+
+
+def answers(url: str, text: str) -> bool:
+    with contextlib.suppress(OSError), HTTP.open(url, timeout=HANG) as response:
+        return text in response.read().decode()
+    return False
+
+
+def start_consul(site: Site) -> str:
+    port = find_free_port()
+    ports = {"http": port, "server": find_free_port(), "serf_lan": find_free_port()}
+    ports |= {"dns": -1, "grpc": -1, "serf_wan": -1}
+    tokens = {"master": "the-token"}
+    acl = {"enabled": True, "default_policy": "deny", "tokens": tokens}
+    config = site.folder / "consul.json"
+    config.write_text(json.dumps({"ports": ports, "acl": acl}))
+    site.spawn("registry", program("consul"), "agent", "-dev", f"-config-file={config}")
+    eventually(lambda: answers(f"http://127.0.0.1:{port}/v1/status/leader", "127.0.0.1"))
+    site.variables["CONSUL_HTTP_TOKEN"] = "the-token"
+    return f"consul://127.0.0.1:{port}/apps/shop"
+
+
+def etcdctl() -> str:
+    return str(Path(program("etcd")).resolve().with_name("etcdctl"))
+
+
+def start_etcd(site: Site) -> str:
+    port = find_free_port()
+    url = f"http://127.0.0.1:{port}"
+    flags = [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
+    flags.append(f"--listen-peer-urls=http://127.0.0.1:{find_free_port()}")
+    site.spawn("registry", program("etcd"), *flags)
+    eventually(lambda: answers(f"{url}/health", "true"))
+    for arguments in "user add root:the-password", "user grant-role root root", "auth enable":
+        subprocess.run(
+            [etcdctl(), f"--endpoints={url}", *arguments.split()], check=True, timeout=HANG
+        )
+    site.variables["ETCDCTL_USER"] = "root:the-password"
+    # Nothing listens at the first address.
+    return f"etcd://127.0.0.1:{find_free_port()},127.0.0.1:{port}/apps/shop"
+
+
+def read_key(site: Site, key: str) -> Any:
+    """Read the key with the registry's own tool."""
+    scheme, _, servers, name = key.split("/", 3)
+    server = servers.split(",")[-1]
+    if scheme == "consul:":
+        command = [program("consul"), "kv", "get", f"-http-addr={server}", name]
+    else:
+        command = [etcdctl(), f"--endpoints={server}", "get", "--print-value-only", name]
+    environment = os.environ | site.variables
+    return json.loads(subprocess.check_output(command, env=environment, timeout=HANG))
+
+
+@pytest.fixture(params=[start_consul, start_etcd], ids=["consul", "etcd"])
+def key(site: Site, request: pytest.FixtureRequest) -> str:
+    return str(request.param(site))
+
+
+def test_more_machines_than_expected_form_one_cluster(site: Site, key: str) -> None:
+    site.start(1, 2, 3, 4, 5, 6, discovery=key, bootstrap_expect=3)
+    site.cluster_of(1, 2, 3, 4, 5, 6)
+
+
+def test_the_key_follows_the_members(site: Site, key: str) -> None:
+    options = {"discovery": key, "bootstrap_expect": 2}
+    site.start(1, **options)
+    site.wait_for(1, f"1 of 2 nodes have started: {site.address(1)}")
+    site.start(2, **options)
+    cluster_id = site.cluster_of(1, 2)
+    site.start(3, discovery=key)
+    assert site.cluster_of(3) == cluster_id
+
+    eventually(lambda: site.address(3) in read_key(site, key)["members"])
+
+    # The first machines lose their disks, and the third is down.
+    site.wipe(1, 2)
+    site.kill("n3")
+    site.start(1, 2, start_timeout=2, **options)
+    for number in 1, 2:
+        site.wait_for(number, "delete that key to form a new cluster")
+
+
+def test_members_restart_without_the_registry(site: Site, key: str) -> None:
+    command = ("run", "--database", "app.db", "--", sys.executable, "-c", APPLICATION)
+    names = ["n1", "n2", "n3"]
+
+    def run_application() -> None:
+        site.start(1, 2, 3, command=command, discovery=key, bootstrap_expect=3)
+        eventually(lambda: any("the application runs" in site.output(name) for name in names))
+
+    run_application()
+    for name in "registry", *names:
+        site.kill(name)
+    run_application()
+    site.wait_for(1, "new machines may not find this cluster")
+
+
+def test_a_machine_without_credentials_says_so(site: Site, key: str) -> None:
+    site.variables = {}
+    site.start(1, discovery=key.replace("apps", "other"), bootstrap_expect=3, start_timeout=1)
+    assert site.processes["n1"].wait(HANG) == 3
+    assert "it answered 40" in site.output("n1")

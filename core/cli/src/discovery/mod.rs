@@ -1,0 +1,198 @@
+//! [`Discovery`]: finds the other nodes through one key in Consul or etcd.
+//!
+//! The first machines add their addresses to the key by compare-and-set, until it has the expected
+//! number. That list never changes again, and becomes their option `peers`. So the nodes themselves
+//! still check that they have found each other, and that none has a cluster. The members then keep
+//! their addresses in the key, and all later machines only join those.
+
+mod record;
+#[cfg_attr(not(feature = "http"), path = "no_registry.rs")]
+mod registry;
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use quorumlite::host::has_cluster;
+use quorumlite::{Config, Error, ErrorCode, Node, Result, Role};
+
+use self::record::{Record, Step};
+use self::registry::Registry;
+use crate::failure::print_warning;
+use crate::node_options::NodeOptions;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// A shorter wait for the other machines is not reported.
+const QUIET_TIME: Duration = Duration::from_secs(5);
+/// How long a member waits for the key before it starts without it.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a member compares the key with its cluster.
+const UPDATE_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Args)]
+pub struct DiscoveryArgs {
+    /// Find the other nodes through a key, such as `consul://127.0.0.1:8500/app` or
+    /// `etcd://10.0.0.1:2379,10.0.0.2:2379/app`. With --bootstrap-expect, the first nodes form the
+    /// cluster. See docs/guides/discovery.md.
+    #[arg(long, value_name = "URL", requires = "listen", conflicts_with_all = ["join", "peers"])]
+    #[arg(hide_short_help = true, help_heading = "Node options")]
+    discovery: Option<String>,
+}
+
+pub struct Discovery {
+    registry: Registry,
+    /// The number of initial nodes. Without it, this node only joins.
+    expected: Option<u32>,
+    json: bool,
+}
+
+impl DiscoveryArgs {
+    /// Takes `bootstrap_expect` out of `node`, because the node gets a list of its peers instead.
+    ///
+    /// # Errors
+    /// `CONFIG_INVALID`.
+    pub fn parse(&self, node: &mut NodeOptions, json: bool) -> Result<Option<Discovery>> {
+        let Some(url) = &self.discovery else { return Ok(None) };
+        let expected = node.flags.bootstrap_expect.take();
+        if expected.is_some_and(|count| count < 2) {
+            return Err(Error::invalid("bootstrap_expect must be at least 2"));
+        }
+        let expected = expected.filter(|_| node.role != Some(Role::Learner));
+        Ok(Some(Discovery { registry: Registry::open(url)?, expected, json }))
+    }
+}
+
+/// Opens the node with the addresses that `discovery` finds, if there is one. The key is then kept
+/// up to date for as long as the node is open.
+///
+/// # Errors
+/// `JOIN_FAILED` if the other machines are not found within `start_timeout`; `CONFIG_INVALID` if the
+/// key is unusable; those of [`Node::open`].
+pub async fn open(config: Config, discovery: Option<Discovery>) -> Result<Node> {
+    let Some(discovery) = discovery else { return Node::open(config).await };
+    config.validate()?;
+    let address = config.advertise.clone().or(config.listen.clone()).unwrap_or_default();
+    if address.ends_with(":0") {
+        return Err(Error::invalid("discovery needs a fixed port: set one in listen"));
+    }
+    let step = if has_cluster(config.dir()) {
+        discovery.look_up_for_restart(&address).await
+    } else {
+        Some(discovery.enroll(&address, config.start_timeout).await?)
+    };
+    let opened = match step {
+        Some(Step::Form(peers)) => Node::open(config.peers(peers)).await,
+        Some(Step::Join(members)) => {
+            let mut config = config.join(members);
+            // It is for the node that creates the cluster.
+            config.restore = None;
+            Node::open(config).await
+        }
+        _ => Node::open(config).await,
+    };
+    let node = opened.map_err(|error| discovery.advise(error))?;
+    tokio::spawn(discovery.keep_current(node.clone()));
+    Ok(node)
+}
+
+impl Discovery {
+    /// Waits until this machine can form the cluster or join it.
+    async fn enroll(&self, address: &str, timeout: Duration) -> Result<Step> {
+        let began = Instant::now();
+        let mut reported = String::new();
+        loop {
+            let reason = match self.try_to_enroll(address).await {
+                Ok(Step::Wait(reason)) => reason,
+                Ok(step) => return Ok(step),
+                Err(error) if error.code() == ErrorCode::ConfigInvalid => return Err(error),
+                Err(error) => error.message().to_owned(),
+            };
+            if began.elapsed() >= timeout {
+                let message = format!("timed out waiting for {}: {reason}", self.registry);
+                return Err(Error::new(ErrorCode::JoinFailed, message));
+            }
+            if began.elapsed() >= QUIET_TIME && reason != reported {
+                print_warning(&format!("waiting for {}: {reason}", self.registry), self.json);
+                reported = reason;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn try_to_enroll(&self, address: &str) -> Result<Step> {
+        let (mut record, version) = self.read().await?;
+        let is_added = record.add(address, self.expected).map_err(|e| self.invalid(&e))?;
+        if is_added && !self.registry.compare_and_set(version, &record.encode()).await? {
+            return Ok(Step::Wait("it has changed while this node was being added".to_owned()));
+        }
+        Ok(record.step(address))
+    }
+
+    /// A member knows the others itself, and needs the key only if they have all moved.
+    async fn look_up_for_restart(&self, address: &str) -> Option<Step> {
+        let (record, _) = tokio::time::timeout(RESTART_TIMEOUT, self.read()).await.ok()?.ok()?;
+        Some(record.step(address))
+    }
+
+    async fn keep_current(self, node: Node) {
+        let mut reported = None;
+        loop {
+            let problem = match self.update(&node).await {
+                Err(error) if error.code() == ErrorCode::Closed => return,
+                updated => updated.err().map(|error| error.message().to_owned()),
+            };
+            if let Some(problem) = problem.as_ref().filter(|_| problem != reported) {
+                let warning = format!("new machines may not find this cluster: {problem}");
+                print_warning(&warning, self.json);
+            }
+            reported = problem;
+            tokio::time::sleep(UPDATE_INTERVAL).await;
+        }
+    }
+
+    /// Any member records a new cluster. Later only the leader writes, because it has the latest
+    /// membership.
+    async fn update(&self, node: &Node) -> Result<()> {
+        let (mut record, version) = self.read().await?;
+        let status = node.status()?;
+        let is_leader = status.leader_id.as_ref() == Some(&status.node_id);
+        match &record.cluster_id {
+            Some(id) if *id != status.cluster_id => {
+                return Err(self.invalid("belongs to another cluster. If that is gone, delete it"));
+            }
+            Some(_) if !is_leader => return Ok(()),
+            _ => {}
+        }
+        let members: Vec<_> = status.members.into_iter().map(|member| member.address).collect();
+        if status.not_serving.is_none() && record.members != members {
+            record.cluster_id = Some(status.cluster_id);
+            record.members = members;
+            // After a conflict, the next update tries again.
+            self.registry.compare_and_set(version, &record.encode()).await?;
+        }
+        Ok(())
+    }
+
+    async fn read(&self) -> Result<(Record, u64)> {
+        let Some((value, version)) = self.registry.get().await? else {
+            return Ok((Record::default(), 0));
+        };
+        let record = Record::decode(&value);
+        let foreign = || self.invalid("was not written by Quorumlite: choose another key");
+        Ok((record.ok_or_else(foreign)?, version))
+    }
+
+    fn invalid(&self, reason: &str) -> Error {
+        Error::invalid(format!("the key {} {reason}", self.registry))
+    }
+
+    fn advise(&self, error: Error) -> Error {
+        if error.code() != ErrorCode::JoinFailed {
+            return error;
+        }
+        let key = &self.registry;
+        error.with_advice(format!(
+            "these addresses are from {key}. If those machines and their data are gone for good, \
+             delete that key to form a new cluster"
+        ))
+    }
+}
