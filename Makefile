@@ -199,15 +199,15 @@ docs-test: python-build $(if $(HAVE_NODE),node-build) ## Run the doctests, the t
 	$(BIN)/python tools/packaging/snippets.py --quick
 	$(if $(HAVE_NODE),$(BIN)/python tools/packaging/pages.py node)
 
-docs-test-guides: python-build $(if $(HAVE_KOTLIN),kotlin-build) ## Run docs/guides and the tutorials for Rust and Kotlin
+docs-test-guides: python-build $(if $(HAVE_KOTLIN),kotlin-build) ## Run the slow guides, and the tutorials for Rust and Kotlin
 	$(LINTED) $(BIN)/python tools/packaging/pages.py rust
 	$(if $(HAVE_KOTLIN),$(KOTLIN)/scripts/fresh.sh $(KOTLIN)/target/packages)
-	$(BIN)/python tools/packaging/snippets.py docs/guides/*.md
+	$(BIN)/python tools/packaging/snippets.py --slow
 
 # Compiling the driver's SQLite could exceed the time limit of a block, so that comes first.
 docs-test-extension: python-build ## Run the examples of the extension's page
 	export CGO_CFLAGS=-O0; cd examples/go && go vet && go build -buildvcs=false -o /dev/null
-	export CGO_CFLAGS=-O0; $(BIN)/python tools/packaging/snippets.py docs/extension.md
+	export CGO_CFLAGS=-O0; $(BIN)/python tools/packaging/snippets.py docs/guides/extension.md
 
 docs-test-swift: swift-build ## Run the Swift tutorial
 	$(SWIFT)/Tests/fresh.sh $(TARGET)/swift/fresh
@@ -383,7 +383,7 @@ kotlin-test: kotlin-build ## Test the Kotlin package (KOTLIN_TEST_FLAGS=-Dtest=L
 kotlin-test-slow: kotlin-build ## Run the slow Kotlin tests
 	$(KOTLIN_TEST) -Dgroups=slow
 
-# The drivers for the JVM (docs/jvm.md) are the modules of this file.
+# The drivers for the JVM (docs/reference/jvm.md) are the modules of this file.
 DRIVERS_POM := -f bindings-uniffi/pom.xml
 
 drivers-test: kotlin-build ## Test the JDBC driver (DRIVERS_TEST_FLAGS=-Dtest=ClusterTest)

@@ -2,7 +2,7 @@
 # Needs only sh, awk and the core utilities.
 # The word after the language of a block says what is done with it: ```kotlin cluster
 
-language_page=${guide%/*}/${guide##*getting-started-}
+language_page=${guide%/*}/../reference/${guide##*getting-started-}
 
 fail() {
     echo "$guide: $1" >&2

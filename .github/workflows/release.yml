@@ -1,4 +1,4 @@
-# Builds the packages of a release (docs/platforms.md), and leaves them as artifacts. It publishes nothing.
+# Builds the packages of a release (docs/reference/platforms.md), and leaves them as artifacts. It publishes nothing.
 #
 # It also builds and tests natively on macOS, Windows, ARM and Alpine, and calls mobile.yml for the
 # mobile packages. Set the variable MAVEN_SETTINGS to a

@@ -1,5 +1,6 @@
-// Installs the packed tarball in a new project and runs the programs of docs/node.md. It uses
-// this checkout's library as a prebuilt package; test/source-install.mjs tests the source build.
+// Installs the packed tarball in a new project and runs the programs of docs/reference/node.md. It
+// uses this checkout's library as a prebuilt package; test/source-install.mjs tests the source
+// build.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -26,7 +27,7 @@ function install() {
   const tarballs = readdirSync(cwd).filter((name) => name.endsWith(".tgz"));
   const others = ["fastify@5", "kysely@0.28", "drizzle-orm@0.45", "better-sqlite3@13"];
   npm("install", "--no-audit", ...tarballs.map((name) => `./${name}`), ...others);
-  const text = readFileSync(join(PACKAGE, "..", "docs", "node.md"), "utf8");
+  const text = readFileSync(join(PACKAGE, "..", "docs/reference/node.md"), "utf8");
   for (const [, name, program] of text.matchAll(/Save this as `(.+?)`[^]*?```js.*\n([^]*?)```/g)) {
     write(join(cwd, name), program);
   }

@@ -1,12 +1,23 @@
 // Conventions that users of other Node.js packages expect.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { open, real, sql } from "quorumlite";
-import { PACKAGE, REAL_DRIVERS, SLOW, directory, program, run, standalone } from "./support.mjs";
+import {
+  PACKAGE,
+  REAL_DRIVERS,
+  SLOW,
+  directory,
+  freeAddresses,
+  program,
+  run,
+  standalone,
+} from "./support.mjs";
 
 /** An empty project, as `npm init -y` leaves it, in which this package is installed. */
 function project(t) {
@@ -140,8 +151,8 @@ test("the types resolve without support for exports", SLOW, async (t) => {
 });
 
 for (const [page, printed, options] of [
-  ["getting-started-node.md", "1 ann\n", {}],
-  ["node.md", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n", REAL_DRIVERS],
+  ["tutorials/getting-started-node.md", "1 ann\n", {}],
+  ["reference/node.md", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n", REAL_DRIVERS],
 ]) {
   test(`the first program of docs/${page} runs as it is written`, options, async (t) => {
     const text = readFileSync(join(PACKAGE, "..", "docs", page), "utf8");
@@ -152,6 +163,29 @@ for (const [page, printed, options] of [
     assert.deepEqual([stderr, stdout], ["", printed]);
   });
 }
+
+test("the README's program forms a cluster", async (t) => {
+  const readme = readFileSync(join(PACKAGE, "..", "README.md"), "utf8");
+  const addresses = await freeAddresses(3);
+  const source = /```js\n([^]*?)```/.exec(readme)[1];
+  const cwd = project(t);
+  const withFreePorts = source.replaceAll(/127\.0\.0\.1:700\d/g, () => addresses.pop());
+  writeFileSync(join(cwd, "member.mjs"), withFreePorts);
+  const members = ["0", "1", "2"].map((i) =>
+    spawn(process.execPath, ["member.mjs", i], { cwd, stdio: ["pipe", "pipe", "inherit"] }),
+  );
+  try {
+    const messages = [];
+    for (const member of members) {
+      messages.push(`message ${messages.length}`);
+      member.stdin.write(`${messages.at(-1)}\n`);
+      const [printed] = await once(member.stdout, "data");
+      assert.equal(String(printed), `${inspect(messages)}\n`);
+    }
+  } finally {
+    await Promise.all(members.map((member) => member.kill("SIGKILL") && once(member, "exit")));
+  }
+});
 
 test("a Date is stored as the option dates says, by every call that takes parameters", async (t) => {
   const date = new Date(-1500);

@@ -24,7 +24,7 @@ export function storedDate(
   return BigInt(dates === "ms" ? ms : Math.floor(ms / 1000));
 }
 
-/** The form that all languages store (docs/types.md). */
+/** The form that all languages store (docs/guides/types.md). */
 function sqliteTime(iso: string, place: string): string {
   if (!/^\d/.test(iso)) throw new RangeError(`${place}: the year must be from 0 to 9999`);
   return iso.replace("T", " ").replace(/(\.000)?Z$/, "");

@@ -2,7 +2,7 @@
 
 import { OPTIONS } from "./generated/options.js";
 
-/** The category of a `QuorumliteError`; docs/errors.md says how to handle each. */
+/** The category of a `QuorumliteError`; docs/reference/errors.md says how to handle each. */
 export type ErrorKind =
   | "Sql"
   | "Constraint"
@@ -57,7 +57,10 @@ function withJavaScriptNames(message: string): string {
 export class QuorumliteError extends Error {
   /** The error category, which determines how to handle it. */
   readonly kind: ErrorKind;
-  /** The stable code, such as `SQLITE_CONSTRAINT_UNIQUE` or `NO_LEADER`: see docs/errors.md. */
+  /**
+   * The stable code, such as `SQLITE_CONSTRAINT_UNIQUE` or `NO_LEADER`: see
+   * docs/reference/errors.md.
+   */
   readonly code: string;
   /** Whether the same call can safely be repeated, and may then succeed. */
   readonly retryable: boolean;

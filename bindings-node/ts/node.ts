@@ -84,7 +84,8 @@ export class Node extends NodeVerbs {
   }
 
   /**
-   * Returns the database `name`, which works until the node is closed. See docs/databases.md.
+   * Returns the database `name`, which works until the node is closed. See
+   * docs/guides/databases.md.
    *
    * @throws {@link QuorumliteError} `Config` if there is none (`CONFIG_DATABASE_UNKNOWN`).
    * @example
@@ -136,7 +137,7 @@ export class Node extends NodeVerbs {
    * Calls `hook` after each statement, batch, script and commit, or stops with `null`. It covers
    * this handle with its databases, transactions and sessions, and so Kysely, Drizzle and Prisma.
    * It replaces any earlier hook, and runs in the caller's asynchronous context. Its exceptions
-   * become warnings. See docs/tracing.md.
+   * become warnings. See docs/guides/tracing.md.
    *
    * @example
    * ```ts

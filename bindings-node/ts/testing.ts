@@ -17,7 +17,7 @@ export interface TestClusterOptions extends OpenOptions {
 
 /**
  * Nodes in this process and in a temporary folder, which a test can stop and restart. See
- * docs/testing-applications.md.
+ * docs/guides/testing-applications.md.
  */
 export class TestCluster {
   /** The nodes `n1`, `n2` and so on. A stopped one is closed until its restart. */

@@ -1,4 +1,4 @@
-"""What the rules for files (docs/files.md) say that a cluster contains.
+"""What the rules for files (docs/guides/files.md) say that a cluster contains.
 
 Every committed row has a value of its own. The model has no operation for a change by another
 program, or for anything on a standby or a stopped machine, because those change no database.

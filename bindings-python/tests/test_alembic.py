@@ -22,7 +22,7 @@ from alembic.migration import MigrationContext  # noqa: E402
 from alembic.operations import Operations  # noqa: E402
 from alembic.util import CommandError  # noqa: E402
 
-GUIDE = Path(__file__).resolve().parents[2] / "docs" / "python.md"
+GUIDE = Path(__file__).resolve().parents[2] / "docs/reference/python.md"
 
 MODELS = """
 from sqlalchemy import ForeignKey, String

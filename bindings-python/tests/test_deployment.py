@@ -1,4 +1,4 @@
-"""Several workers on one directory, as in docs/deployment.md."""
+"""Several workers on one directory, as in docs/guides/deployment.md."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ def programs() -> list[str]:
 def test_first_program(tmp_path: Path) -> None:
     first, _ = programs()
     printed = subprocess.check_output([sys.executable, "-c", first], cwd=tmp_path, text=True)
-    assert printed == "ann\n"
+    assert printed == "hello\n"
 
 
 def test_cluster_survives_a_kill(tmp_path: Path, free_port: Callable[[], int]) -> None:

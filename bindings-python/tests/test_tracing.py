@@ -1,4 +1,4 @@
-"""The statement hook. docs/tracing.md shows it with OpenTelemetry's SDK, and is run as a test."""
+"""The statement hook. docs/guides/tracing.md shows it with OpenTelemetry's SDK, as a test."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ use quorumlite::{Error, ErrorCode, ErrorKind};
 /// The details common to all error kinds.
 #[derive(Debug, Clone, PartialEq, Eq, uniffi::Record)]
 pub struct ErrorInfo {
-    /// The stable code, listed in `docs/errors.md`.
+    /// The stable code, listed in `docs/reference/errors.md`.
     pub code: String,
     /// What happened and how to fix it.
     pub message: String,

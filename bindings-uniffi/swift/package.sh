@@ -36,7 +36,7 @@ trap 'rm -rf "$made"' EXIT
 package=$made/quorumlite-swift
 "$here/generate.sh" "$package/Generated" "${libraries[@]}"
 cp -R "$here/Sources" "$root"/LICENSE-* "$native/THIRD-PARTY-LICENSES" "$package"
-cp "$root/docs/getting-started-swift.md" "$package/README.md"
+cp "$root/docs/tutorials/getting-started-swift.md" "$package/README.md"
 # The tests need the repository.
 sed '/Tests begin/,/Tests end/d' "$here/Package.swift" >"$package/Package.swift"
 if [ -d "$native/QuorumliteFFIFFI.xcframework" ]; then cp -R "$native/QuorumliteFFIFFI.xcframework" "$package"; fi

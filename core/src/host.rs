@@ -1,5 +1,5 @@
-//! The tokio [`runtime`] that the language bindings run on. `docs/embedding.md` describes how a
-//! node affects the threads, signals and files of its host process.
+//! The tokio [`runtime`] that the language bindings run on. `docs/concepts/embedding.md` describes
+//! how a node affects the threads, signals and files of its host process.
 
 pub use quorumlite_base::env::runtime::{Runtime, runtime};
 #[cfg(unix)]

@@ -39,7 +39,8 @@
 //! # Errors and cancellation
 //!
 //! Every failure is an [`Error`]. The "Errors" sections name its [`ErrorKind`], such as `Busy`, and
-//! sometimes its [code](Error::code), such as `BUSY_LIMIT`. `docs/errors.md` lists all codes.
+//! sometimes its [code](Error::code), such as `BUSY_LIMIT`. `docs/reference/errors.md` lists all
+//! codes.
 //!
 //! Dropping the future of a read stops the read. Dropping the future of a write only stops the
 //! wait: **the write may still be applied**.
@@ -47,7 +48,8 @@
 //! # Other SQLite libraries
 //!
 //! A program that uses sqlx, Diesel, SeaORM or rusqlite keeps its queries, and calls
-//! [`replicate()`] first. `docs/embedding.md` describes the node's threads, signals and files.
+//! [`replicate()`] first. `docs/concepts/embedding.md` describes the node's threads, signals and
+//! files.
 
 #![warn(clippy::missing_errors_doc)]
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
@@ -121,7 +123,7 @@ pub use quorumlite_transport::Security;
 
 /// Compiles the programs of the guide.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/getting-started-rust.md")]
+#[doc = include_str!("../../docs/tutorials/getting-started-rust.md")]
 struct GettingStarted;
 
 /// The hooks of `core/sim`.

@@ -9,7 +9,8 @@ use quorumlite_base::consistency::Consistency;
 #[derive(Debug, Clone, Default)]
 pub struct ReadOptions {
     /// How fresh the result must be, from [`Consistency::None`] (the local copy, however old) to
-    /// [`Consistency::Linearizable`]. The default is the node's level. See `docs/consistency.md`.
+    /// [`Consistency::Linearizable`]. The default is the node's level. See
+    /// `docs/concepts/consistency.md`.
     pub consistency: Option<Consistency>,
     /// The maximum age of this node's data, for [`Consistency::None`] and [`Consistency::Session`].
     /// Older data fails with `STALE`.

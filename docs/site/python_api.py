@@ -38,7 +38,7 @@ def show_inherited_members(cls):
 
 if __name__ == "__main__":
     for module in import_with_stub():
-        # docs/python.md covers the API that follows aiosqlite's.
+        # docs/reference/python.md covers the API that follows aiosqlite's.
         names = [name for name in module.__all__ if name in vars(module) and name != "__version__"]
         module.__all__ = sorted(names, key=lambda name: (name != "open", "Node" not in name))
         for name in names:

@@ -6,7 +6,7 @@
     curl -d text=hello http://127.0.0.1:8000/notes
     curl http://127.0.0.1:8000/notes
 
-All workers open the same directory and share its node. See docs/deployment.md.
+All workers open the same directory and share its node. See docs/guides/deployment.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A notes API on several gunicorn workers that share one node. See docs/deployment.md.
+"""A notes API on several gunicorn workers that share one node. See docs/guides/deployment.md.
 
     pip install quorumlite flask gunicorn
     gunicorn --workers 3 gunicorn_notes:app        # with or without --preload

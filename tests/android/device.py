@@ -24,7 +24,7 @@ TIMEOUT_SECONDS = 300
 
 
 class LibraryError(Exception):
-    """An error that the library has returned. `code` is one of docs/errors.md."""
+    """An error that the library has returned. `code` is one of docs/reference/errors.md."""
 
     def __init__(self, reader):
         _kind = reader.number("i")

@@ -1,6 +1,6 @@
 """Runs the Android library on bionic, as a device of three Linux nodes (make android-test).
 
-docs/platforms.md says what this does and does not cover.
+docs/reference/platforms.md says what this does and does not cover.
 """
 
 import argparse

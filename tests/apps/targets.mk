@@ -8,7 +8,7 @@ $(STAMPS)/apps-tools: $(STAMPS)/venv
 apps: $(STAMPS)/apps-tools ## Run whole applications on SQLite and on Quorumlite, and kill the active machine (APPS)
 	$(if $(APPS_TOOL),,cargo build $(CARGO_FLAGS) --release -p quorumlite-cli -p quorumlite-extension)
 	PATH="$$PATH:$(BIN)" PYTHONPATH=tests/apps:tests/benchmarks $(BIN)/python -m services $(APPS) \
-		--tool $(or $(APPS_TOOL),$(TARGET)/release/quorumlite) --table docs/applications.md $(APPS_FLAGS)
+		--tool $(or $(APPS_TOOL),$(TARGET)/release/quorumlite) --table docs/reference/applications.md $(APPS_FLAGS)
 
 SOAK := $(TARGET)/soak
 

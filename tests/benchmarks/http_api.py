@@ -1,7 +1,7 @@
 """Compares the HTTP API with rqlite's under wrk, on Linux (make bench-http).
 
-docs/performance.md describes the method. A wrong response or a missing row fails the run; a missed
-target is only reported.
+docs/reference/performance.md describes the method. A wrong response or a missing row fails the
+run; a missed target is only reported.
 """
 
 import argparse

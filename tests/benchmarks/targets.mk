@@ -1,4 +1,4 @@
-# Benchmarks (docs/performance.md). Included by the top-level Makefile. Most explain their options with BENCH_FLAGS=--help.
+# Benchmarks (docs/reference/performance.md). Included by the top-level Makefile. Most explain their options with BENCH_FLAGS=--help.
 
 BENCHMARKS := tests/benchmarks
 BENCH_CARGO = $(CARGO_FLAGS) --target-dir $(TARGET) --manifest-path

@@ -93,7 +93,7 @@ def test_fallible_verbs_list_their_errors(language: str) -> None:
 @pytest.mark.parametrize("language", ALL)
 def test_error_codes_exist(language: str) -> None:
     code = re.compile(r"`([A-Z]+(?:_[A-Z0-9]+)+)`")
-    known = set(code.findall((ROOT / "docs/errors.md").read_text("utf-8")))
+    known = set(code.findall((ROOT / "docs/reference/errors.md").read_text("utf-8")))
     named = set(code.findall("".join(documentation(language).values())))
     assert named
     assert named - known - {"CURRENT_TIMESTAMP", "DRAIN_TIMEOUT", "SQLITE_ERROR"} == set()

@@ -1,12 +1,13 @@
-"""Markdown: the tables of codes in docs/errors.md. The text around them is written by hand."""
+"""Markdown: the tables of codes in docs/reference/errors.md. The rest is written by hand."""
 
+import posixpath
 import re
 import sys
 
 from error_codes import CODES, DEFINITION, Code
 from paths import ROOT
 
-PAGE = "docs/errors.md"
+PAGE = "docs/reference/errors.md"
 TABLE = re.compile(rf"(<!-- Generated from {DEFINITION}: (\w+) -->).*?(<!-- End -->)", re.DOTALL)
 # These arise in the bindings, where they have kinds that Rust lacks.
 BINDING_CODES = {"FORKED", "NO_EVENT_LOOP", "INTERNAL_PANIC"}
@@ -27,7 +28,7 @@ def link(target: str) -> str:
     page, _, section = target.partition("#")
     for heading in re.findall(r"(?m)^#+ (.*)", (ROOT / "docs" / page).read_text("utf-8")):
         if section in ("", anchor(heading)):
-            return f"[{heading}]({target})"
+            return f"[{heading}]({posixpath.relpath(target, 'reference')})"
     sys.exit(f"{DEFINITION}: docs/{target} does not exist")
 
 

@@ -37,4 +37,4 @@ def page():
             yield f"| `{field.name}` | {type_of(field)} | {STYLE.doc(field)}{field.default_note} |"
 
 
-FILES = {"docs/reference.md": page}
+FILES = {"docs/reference/options.md": page}

@@ -10,7 +10,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 STATUS = "core/base/src/status.rs", "pub struct Status {\n"
 CONFIG = "core/cluster/src/config/mod.rs", "/// # Options\nimpl Config {\n"
-NO_SECTION = "locks.md#naps"
+NO_SECTION = "guides/locks.md#naps"
 BUSY_CODES = "core/base/src/error/code.rs", "    Busy {\n"
 
 
@@ -41,7 +41,7 @@ def test_a_new_option_and_status_field_reach_every_language(copy):
     insert(copy, STATUS, "/// See `Config::nap_time`.\n    pub nap_count: Option<u64>,")
     stale = generate(copy, "--check")
     assert stale.returncode == 1
-    assert "docs/reference.md is out of date" in stale.stderr
+    assert "docs/reference/options.md is out of date" in stale.stderr
 
     written = [line.removeprefix("wrote ") for line in generate(copy).stdout.splitlines()]
     text = "".join((copy / name).read_text("utf-8") for name in written)
@@ -143,7 +143,7 @@ def test_an_invalid_definition_is_reported(copy, place, text, message):
 
 
 def test_a_new_error_code_reaches_every_language(copy):
-    doc = "/// It naps.\n///\n/// Wake it. See `docs/locks.md#losing-a-lock`."
+    doc = "/// It naps.\n///\n/// Wake it. See `docs/guides/locks.md#losing-a-lock`."
     insert(copy, BUSY_CODES, f'{doc}\nBusyNapping = "BUSY_NAPPING",')
     result = generate(copy)
     assert "no source uses BUSY_NAPPING" in result.stderr
@@ -156,9 +156,9 @@ def test_a_new_error_code_reaches_every_language(copy):
         'let `busyNapping` = "BUSY_NAPPING"',
     ]:
         assert expected in text
-    page = (copy / "docs/errors.md").read_text("utf-8")
+    page = (copy / "docs/reference/errors.md").read_text("utf-8")
     section = page.partition("\n## Busy\n")[2].partition("\n#")[0]
-    link = "[Losing a lock](locks.md#losing-a-lock)"
+    link = "[Losing a lock](../guides/locks.md#losing-a-lock)"
     assert f"| `BUSY_NAPPING` | It naps. | Wake it. See {link}. |" in section
 
 
@@ -166,4 +166,6 @@ def test_the_layout_of_a_definition_does_not_matter(copy):
     field = "/// Naps.\n#[allow(\n    unused,\n)]\n// }\npub nap_count:\n    Option<\n u64 >,"
     insert(copy, STATUS, field)
     assert generate(copy).returncode == 0
-    assert "| `nap_count` | integer | Naps. |" in (copy / "docs/reference.md").read_text("utf-8")
+    assert "| `nap_count` | integer | Naps. |" in (copy / "docs/reference/options.md").read_text(
+        "utf-8"
+    )

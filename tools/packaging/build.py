@@ -1,4 +1,4 @@
-"""Builds all release packages into dist/ (make packages; docs/platforms.md)."""
+"""Builds all release packages into dist/ (make packages; docs/reference/platforms.md)."""
 
 import argparse
 import hashlib
@@ -127,7 +127,7 @@ def main():
         parser.error("--jobs is at least 1")
     if sys.platform != "linux":
         raise PackagingError(
-            "the packages of all platforms are built on Linux: see docs/platforms.md"
+            "the packages of all platforms are built on Linux: see docs/reference/platforms.md"
         )
     if problems := release_check.inconsistencies(ROOT):
         raise PackagingError("\n".join(problems))

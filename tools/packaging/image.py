@@ -1,4 +1,4 @@
-"""Builds the container image into an archive for `docker load` (make image; docs/containers.md)."""
+"""Builds the container image for `docker load` (make image; docs/guides/containers.md)."""
 
 import argparse
 import os

@@ -1,8 +1,8 @@
 """Installs what is in dist/ as a new user would, and follows the getting-started pages.
 
 Most of it happens in bare roots without a compiler, so it needs root
-(make package-check-install; docs/platforms.md). An install that takes more than ten seconds
-is a failure, but under emulation.
+(make package-check-install; docs/reference/platforms.md). An install that takes more than ten
+seconds is a failure, but under emulation.
 """
 
 import argparse
@@ -225,7 +225,7 @@ def maven(dist):
     offline = "-o -Daether.offline.protocols=file -Dmaven.repo.local=/m2"
     env = {"PATH": "/maven/bin:/usr/lib/jvm/default-java/bin:/usr/bin", "MAVEN_ARGS_EXTRA": offline}
     with Machine(dist, root, env) as machine:
-        guides = ["docs/getting-started-kotlin.md", "docs/kotlin.md"]
+        guides = ["docs/tutorials/getting-started-kotlin.md", "docs/reference/kotlin.md"]
         for name in [fresh, "bindings-uniffi/guide.sh", *guides]:
             (machine.home / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(ROOT / name, machine.home / name)

@@ -37,7 +37,8 @@ from mobile_toolchain import (
 from project import ROOT, TARGET, PackagingError, run, say
 from targets import TARGETS
 
-# The target is missed (docs/platforms.md). The limit keeps the library from growing further.
+# The target is missed (docs/reference/platforms.md). The limit keeps the library from growing
+# further.
 TARGET_DOWNLOAD_BYTES = 5_000_000
 MAX_DOWNLOAD_BYTES = 6_800_000
 HOST_LIBRARY = TARGET / f"debug/{LIBRARY}.so"

@@ -31,9 +31,13 @@ def blocks(path):
     return [(f"{b.language} {b.mark}".strip(), b.text) for b in snippets.blocks(path)]
 
 
+def tutorial(language):
+    return ROOT / "docs/tutorials" / f"getting-started-{language}.md"
+
+
 def code(language, mark):
     """All blocks with this mark in a language's tutorial and in the page that continues it."""
-    paths = [ROOT / "docs" / f"{prefix}{language}.md" for prefix in ("getting-started-", "")]
+    paths = [tutorial(language), ROOT / "docs/reference" / f"{language}.md"]
     found = [text for path in paths for other, text in blocks(path) if other == mark]
     if not found:
         raise PackagingError(f"no block for {language} begins with ```{mark}")
@@ -42,7 +46,7 @@ def code(language, mark):
 
 class Page:
     def __init__(self, language):
-        self.path = ROOT / "docs" / f"getting-started-{language}.md"
+        self.path = tutorial(language)
         self.unused = blocks(self.path)
 
     def take(self, mark):
@@ -196,7 +200,7 @@ def main():
     parser.add_argument("language", choices=["python", "node", "rust"])
     parser.add_argument("--wheels", type=Path, help="for Python: the folder of its wheel")
     args = parser.parse_args()
-    say(f"docs/getting-started-{args.language}.md, word for word")
+    say(f"docs/tutorials/getting-started-{args.language}.md, word for word")
     with tempfile.TemporaryDirectory() as temporary:
         dist = Path(temporary)
         if args.language == "python":

@@ -38,7 +38,9 @@ def run(*command, cwd=ROOT, env=None, capture=False):
             check=False,
         )
     except FileNotFoundError as e:
-        raise PackagingError(f"{words[0]} is missing: docs/platforms.md says what is needed") from e
+        raise PackagingError(
+            f"{words[0]} is missing: docs/reference/platforms.md says what is needed"
+        ) from e
     if done.returncode != 0:
         raise PackagingError(
             f"{' '.join(words)} ended with status {done.returncode}\n{done.stdout or ''}"

@@ -84,11 +84,18 @@ def inconsistencies(root):
     if (newest := newest_section(root)[0]) != version:
         problems.append(f"CHANGELOG.md begins with {newest}: write the section of {version}")
     oldest = re.search(r'^rust-version = "(.+)"', (root / "Cargo.toml").read_text(), re.M)[1]
-    if f"Rust {oldest} or later" not in (root / "docs/getting-started-rust.md").read_text():
-        problems.append(f"docs/getting-started-rust.md does not say `Rust {oldest} or later`")
-    platforms = (root / "docs/platforms.md").read_text()
+    if (
+        f"Rust {oldest} or later"
+        not in (root / "docs/tutorials/getting-started-rust.md").read_text()
+    ):
+        problems.append(
+            f"docs/tutorials/getting-started-rust.md does not say `Rust {oldest} or later`"
+        )
+    platforms = (root / "docs/reference/platforms.md").read_text()
     unlisted = [triple for triple in TARGETS if f"| `{triple}` |" not in platforms]
-    return problems + [f"docs/platforms.md has no row for {triple}" for triple in unlisted]
+    return problems + [
+        f"docs/reference/platforms.md has no row for {triple}" for triple in unlisted
+    ]
 
 
 def unfinished(root, dist):

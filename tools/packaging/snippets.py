@@ -40,6 +40,11 @@ EXCLUDED = re.compile(
     r"|extension"  # compiles a Go program, so `make docs-test-extension` runs it
     r"|applications|performance|platforms|testing"  # they build this repository
 )
+# These start web servers or clusters.
+SLOW = re.compile(
+    r"django|fastapi|kubernetes|moving-from-sqlite|nextjs|point-in-time-recovery|spring"
+    r"|three-machines"
+)
 BLOCK_SECONDS = 180
 
 # Each interpreter reads a path, runs that file with its output in PATH.out and PATH.err, and prints
@@ -201,8 +206,9 @@ def main():
     parser.add_argument(
         "--quick",
         action="store_true",
-        help="only check the marks and excerpts of docs/guides, which start web servers",
+        help="only check the marks and excerpts of the guides that start web servers",
     )
+    parser.add_argument("--slow", action="store_true", help="run only those guides")
     args = parser.parse_args()
     everything = [*ROOT.glob("docs/*.md"), *ROOT.glob("docs/*/*.md")]
     failures = []
@@ -212,7 +218,9 @@ def main():
             count = len(list(steps(page)))
             if page.stem in LINUX_ONLY and sys.platform != "linux":
                 continue
-            if count and not (page.parent.name == "guides" and (args.quick or needs_release(page))):
+            is_slow = SLOW.fullmatch(page.stem)
+            is_skipped = (args.quick or needs_release(page)) if is_slow else args.slow
+            if count and not is_skipped:
                 run(page)
                 seconds = time.monotonic() - started
                 print(f"{os.path.relpath(page)}: {count} blocks, {seconds:.1f} s", flush=True)

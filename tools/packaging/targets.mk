@@ -1,4 +1,4 @@
-# Releases (docs/platforms.md). Included by the top-level Makefile.
+# Releases (docs/reference/platforms.md). Included by the top-level Makefile.
 
 PACKAGING := $(TARGET)/packaging/venv
 PACKAGE_FLAGS = $(if $(TARGETS),--targets $(TARGETS)) $(if $(KINDS),--kinds $(KINDS)) $(if $(JOBS),--jobs $(JOBS))
@@ -21,7 +21,7 @@ release-version: ## Copy the version in Cargo.toml to every file that repeats it
 android-package: $(PACKAGING)/stamp kotlin-build ## Build the Android library
 	$(PACKAGING)/bin/python tools/packaging/android_package.py
 
-# ---- rqlite's clients (docs/moving-from-rqlite.md)
+# ---- rqlite's clients (docs/guides/moving-from-rqlite.md)
 
 CLIENTS := $(TARGET)/rqlite-clients
 CLIENT_SOURCES := tests/conformance/rqlite_clients
@@ -43,7 +43,7 @@ http-clients-test: $(CLIENTS)/stamp $(CLIENTS)/gorqlite $(CLIENT_SOURCES)/node_m
 	PYTHONPATH=tests/conformance $(CLIENTS)/bin/python $(CLIENT_SOURCES)/run.py \
 		$(or $(PROGRAM),$(TARGET)/debug/quorumlite) $(CLIENTS) $(CLIENTS_FLAGS)
 
-# ---- The container image (docs/containers.md)
+# ---- The container image (docs/guides/containers.md)
 
 IMAGE := $(TARGET)/quorumlite-image.tar
 IMAGE_TOOLS := $(TARGET)/packaging/image-tools

@@ -31,12 +31,16 @@ def test_a_new_version_is_copied_to_every_file(root, version):
         manifest.read_text().replace(f'\nversion = "{old}', f'\nversion = "{version}')
     )
     named = {problem.split()[0] for problem in release_check.inconsistencies(root)}
-    assert {"Cargo.lock", "bindings-node/package.json", "docs/getting-started-rust.md"} < named
+    assert {
+        "Cargo.lock",
+        "bindings-node/package.json",
+        "docs/tutorials/getting-started-rust.md",
+    } < named
 
     release_check.write(root)
     [problem] = release_check.inconsistencies(root)
     assert problem.startswith("CHANGELOG.md")
-    for page in root.glob("docs/getting-started-*.md"):
+    for page in root.glob("docs/tutorials/getting-started-*.md"):
         assert old not in page.read_text()
 
 

@@ -6,7 +6,7 @@ import type { BackupFormat, Consistency, TransactionMode } from "./types.js";
 export interface ReadOptions {
   /**
    * How fresh the result must be, from `none` (the local copy, however old) to `linearizable`.
-   * The default is the node's level. See `docs/consistency.md`.
+   * The default is the node's level. See `docs/concepts/consistency.md`.
    */
   consistency?: Consistency | undefined;
   /**

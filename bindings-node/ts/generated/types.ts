@@ -280,7 +280,7 @@ export interface NodeOptions {
   avoidLeadership?: boolean | undefined;
 }
 
-/** Where and how a cluster backs itself up: see `backups` and `docs/backups.md`. */
+/** Where and how a cluster backs itself up: see `backups` and `docs/guides/backups.md`. */
 export interface Backups {
   /**
    * `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`, or the path of a
@@ -317,7 +317,8 @@ export interface Backups {
 }
 
 /**
- * The backup from which an empty directory is initialized. See `restore` and `docs/backups.md`.
+ * The backup from which an empty directory is initialized. See `restore` and
+ * `docs/guides/backups.md`.
  */
 export interface Restore {
   /** The same as `Backups.url`, or the path of a single full backup or of a SQLite file. */

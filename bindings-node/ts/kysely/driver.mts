@@ -21,7 +21,7 @@ export interface QuorumliteDialectConfig {
    * query. `db.destroy()` closes only the latter.
    */
   node: Database | (() => Promise<Node>);
-  /** The options of each session. docs/node.md lists the defaults that differ. */
+  /** The options of each session. docs/reference/node.md lists the defaults that differ. */
   session?: SessionOptions;
   /**
    * Kysely does not retry after a `Conflict`, so the default is `"immediate"`: a transaction that

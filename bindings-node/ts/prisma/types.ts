@@ -11,7 +11,7 @@ export interface PrismaQuorumliteConfig {
   dir?: string | URL;
   /** The options of `open`, such as those for joining a cluster. */
   node?: NodeOptions;
-  /** The options of each session. docs/node.md lists the defaults that differ. */
+  /** The options of each session. docs/reference/node.md lists the defaults that differ. */
   session?: SessionOptions;
   /** How a `DateTime` is stored: as text by default, as Prisma's adapters do; as milliseconds, as its engine did before. */
   timestampFormat?: "iso8601" | "unixepoch-ms";

@@ -486,7 +486,7 @@ _KEYWORDS: dict[str, str] = {}
 class ReadOptions(TypedDict, total=False):
     consistency: Consistency | None
     """How fresh the result must be, from ``none`` (the local copy, however old) to
-    ``linearizable``. The default is the node's level. See ``docs/consistency.md``."""
+    ``linearizable``. The default is the node's level. See ``docs/concepts/consistency.md``."""
     max_staleness: float | None
     """The maximum age of this node's data, for ``none`` and ``session``. Older data fails with
     ``STALE``. Given in seconds."""
@@ -504,7 +504,8 @@ class ReadOptions(TypedDict, total=False):
 _KEYWORDS["Unpack[core.ReadOptions]"] = """
     Keyword Args:
         consistency: How fresh the result must be, from ``none`` (the local copy, however old)
-            to ``linearizable``. The default is the node's level. See ``docs/consistency.md``.
+            to ``linearizable``. The default is the node's level. See
+            ``docs/concepts/consistency.md``.
         max_staleness: The maximum age of this node's data, for ``none`` and ``session``. Older
             data fails with ``STALE``. Given in seconds.
         timeout: The timeout of the call. For a stream, it applies to opening it and to each
@@ -651,7 +652,7 @@ _KEYWORDS["Unpack[core.BackupOptions]"] = """
 class QueryOptions(TypedDict, total=False):
     consistency: Consistency | None
     """How fresh the result must be, from ``none`` (the local copy, however old) to
-    ``linearizable``. The default is the node's level. See ``docs/consistency.md``."""
+    ``linearizable``. The default is the node's level. See ``docs/concepts/consistency.md``."""
     max_staleness: float | None
     """The maximum age of this node's data, for ``none`` and ``session``. Older data fails with
     ``STALE``. Given in seconds."""
@@ -666,7 +667,8 @@ class QueryOptions(TypedDict, total=False):
 _KEYWORDS["Unpack[core.QueryOptions]"] = """
     Keyword Args:
         consistency: How fresh the result must be, from ``none`` (the local copy, however old)
-            to ``linearizable``. The default is the node's level. See ``docs/consistency.md``.
+            to ``linearizable``. The default is the node's level. See
+            ``docs/concepts/consistency.md``.
         max_staleness: The maximum age of this node's data, for ``none`` and ``session``. Older
             data fails with ``STALE``. Given in seconds.
         timeout: The timeout of the call. For a stream, it applies to opening it and to each
@@ -678,7 +680,8 @@ _KEYWORDS["Unpack[core.QueryOptions]"] = """
 
 @final
 class Backups:
-    """Where and how a cluster backs itself up: see ``backups`` and ``docs/backups.md``.
+    """Where and how a cluster backs itself up: see ``backups`` and
+    ``docs/guides/backups.md``.
 
     Args:
         url: ``s3://bucket/prefix``, ``gs://bucket/prefix``, ``az://container/prefix``, or the
@@ -727,7 +730,7 @@ class Backups:
 @final
 class Restore:
     """The backup from which an empty directory is initialized. See ``restore`` and
-    ``docs/backups.md``.
+    ``docs/guides/backups.md``.
 
     Args:
         url: The same as ``Backups.url``, or the path of a single full backup or of a SQLite

@@ -1,4 +1,4 @@
-"""The stored form of the parameters that are not one of SQLite's five types (docs/types.md)."""
+"""The stored form of the parameters that have none of SQLite's types (docs/guides/types.md)."""
 
 from __future__ import annotations
 

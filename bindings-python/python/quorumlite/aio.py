@@ -3,7 +3,8 @@
 Cancellation (``task.cancel()``, ``asyncio.timeout``, a cancel scope) stops a read immediately. For
 a write it only stops the wait, so the write **may still be applied**.
 
-``connect`` returns a connection of aiosqlite, whose other names are here too: see docs/python.md.
+``connect`` returns a connection of aiosqlite, whose other names are here too: see
+docs/reference/python.md.
 """
 
 from __future__ import annotations

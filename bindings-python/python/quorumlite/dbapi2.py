@@ -6,7 +6,7 @@
         connection.execute("CREATE TABLE IF NOT EXISTS person(name TEXT)")
         connection.execute("INSERT INTO person VALUES (?)", ["ann"])
 
-All other names are those of ``sqlite3``. See docs/python.md.
+All other names are those of ``sqlite3``. See docs/reference/python.md.
 """
 
 import sqlite3 as _sqlite3

@@ -1,4 +1,4 @@
-"""A real cluster for an application's tests. See docs/testing-applications.md.
+"""A real cluster for an application's tests. See docs/guides/testing-applications.md.
 
     with quorumlite.testing.Cluster.start() as cluster:
         cluster.stop(cluster.leader())

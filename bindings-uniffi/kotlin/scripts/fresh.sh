@@ -1,12 +1,12 @@
 #!/bin/sh
-# Follows docs/getting-started-kotlin.md word for word, in a project outside of the repository, with the package from a
+# Follows docs/tutorials/getting-started-kotlin.md word for word, in a project outside of the repository, with the package from a
 # folder that is a Maven repository. Needs a JDK and Maven, and no other compiler.
 #   fresh.sh REPOSITORY
 # MAVEN_ARGS_EXTRA has further arguments for Maven: -o -Dmaven.repo.local=..., or -Dkotlin.version=2.0.21.
 set -eu
 packages=$(cd "$1" && pwd)
 here=$(cd "$(dirname "$0")" && pwd)
-guide=$here/../../../docs/getting-started-kotlin.md
+guide=$here/../../../docs/tutorials/getting-started-kotlin.md
 . "$here/../../guide.sh"
 only_marks project pom node run cluster fragment app run-java untested
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows docs/getting-started-swift.md word for word, in a project outside of the repository; and has a
+# Follows docs/tutorials/getting-started-swift.md word for word, in a project outside of the repository; and has a
 # process end without shutdown.
 #
 #   fresh.sh SCRATCH [TARBALL]
@@ -10,7 +10,7 @@ set -euo pipefail
 shopt -s extglob
 scratch=$1
 package=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-guide=$package/../../docs/getting-started-swift.md
+guide=$package/../../docs/tutorials/getting-started-swift.md
 . "$package/../guide.sh"
 only_marks unpack manifest node cluster fragment untested
 

@@ -14,7 +14,7 @@ const MIN_KEY_BYTES: usize = 16;
 const SHORTEST: Duration = Duration::from_millis(10);
 const LONGEST: Duration = Duration::from_secs(86_400);
 
-/// Where and how a cluster backs itself up: see `Config::backups` and `docs/backups.md`.
+/// Where and how a cluster backs itself up: see `Config::backups` and `docs/guides/backups.md`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Backups {
     /// `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`, or the path of a
@@ -96,7 +96,7 @@ impl Backups {
 }
 
 /// The backup from which an empty directory is initialized. See
-/// `Config::restore` and `docs/backups.md`.
+/// `Config::restore` and `docs/guides/backups.md`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Restore {
     /// The same as [`Backups::url`], or the path of a single full backup or of a SQLite file.

@@ -47,7 +47,7 @@ sqlite3-style options also work: -header, -csv, -box and so on.")]
     ///
     /// Cluster options come from the same environment variables as for `serve`. In a cluster the
     /// command runs on one machine at a time, and another takes over when it fails. See
-    /// docs/existing-applications.md.
+    /// docs/guides/existing-applications.md.
     #[command(after_help = "\
 Examples:
   quorumlite run --database db.sqlite3 -- python manage.py runserver
@@ -155,7 +155,7 @@ Examples:
     /// Create a data directory from automatic backups, or list the backups.
     ///
     /// The result is a standalone database or the first node of a new cluster. Credentials and the
-    /// key (QUORUMLITE_BACKUP_KEY) come from the environment. See docs/backups.md.
+    /// key (QUORUMLITE_BACKUP_KEY) come from the environment. See docs/guides/backups.md.
     #[command(mut_arg("node_id", with_variable))]
     #[command(after_help = "\
 Examples:
@@ -170,7 +170,8 @@ Examples:
     Verify(crate::restore::VerifyArgs),
     /// Print changes as they are committed, one JSON object per line.
     ///
-    /// Without --feed, this creates a temporary feed and drops it on exit. See docs/feeds.md.
+    /// Without --feed, this creates a temporary feed and drops it on exit. See
+    /// docs/guides/feeds.md.
     #[command(after_help = "\
 Examples:
   quorumlite changes data/app --table person

@@ -1,4 +1,4 @@
-//! Quorumlite's command line tool. See `quorumlite --help` and `docs/shell.md`.
+//! Quorumlite's command line tool. See `quorumlite --help` and `docs/reference/shell.md`.
 //!
 //! `args` parses the command line, `connect` opens or attaches to the node, and `failure` maps
 //! errors to exit statuses. The other modules implement the commands.

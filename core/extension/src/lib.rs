@@ -1,4 +1,4 @@
-//! The loadable SQLite extension `quorumlite`: the VFS without a node (`docs/extension.md`).
+//! The loadable SQLite extension `quorumlite`: the VFS without a node (`docs/guides/extension.md`).
 //!
 //! `quorumlite-vfs` exports the entry point that SQLite calls. This crate adds those for the
 //! programs in which `quorumlite run` cannot call `load_extension`, so that one small library

@@ -14,7 +14,7 @@
 //! `first_start` chooses the machine whose folders a cluster begins with, and [`Trash`] brings
 //! deleted files back. All access to the folders goes through `directory`, which follows no link.
 //!
-//! This is an internal crate with no stable API. `docs/folders.md` describes the behavior.
+//! This is an internal crate with no stable API. `docs/guides/folders.md` describes the behavior.
 
 #![cfg(target_os = "linux")]
 #![forbid(unsafe_code)]

@@ -40,8 +40,8 @@ impl Node {
     /// Call it on a tokio runtime that lives as long as the node.
     ///
     /// The first process that opens a directory owns the node. Later ones are its clients, with the
-    /// same API, and one of them takes over when the owner exits (`docs/processes.md`). Under
-    /// `quorumlite run`, the directory of a managed file opens without any further option.
+    /// same API, and one of them takes over when the owner exits (`docs/concepts/processes.md`).
+    /// Under `quorumlite run`, the directory of a managed file opens without any further option.
     ///
     /// ```
     /// # use quorumlite::*;

@@ -46,7 +46,8 @@ fn is_math(name: &str) -> bool {
     MATH_FUNCTIONS.split(' ').any(|function| function == name)
 }
 
-/// SQLite leaves REGEXP to an extension, and sqlite-vec is one. `docs/COMPAT.md` names both.
+/// SQLite leaves REGEXP to an extension, and sqlite-vec is one. `docs/reference/compatibility.md`
+/// names both.
 fn needs_extension(name: &str) -> bool {
     name == "regexp" || name.starts_with("vec_")
 }

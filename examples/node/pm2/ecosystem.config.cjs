@@ -1,4 +1,4 @@
-// Three workers that share one node. See docs/deployment.md.
+// Three workers that share one node. See docs/guides/deployment.md.
 //
 //   npx pm2 start ecosystem.config.cjs
 //   curl localhost:3000 -d hello

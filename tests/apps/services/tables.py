@@ -1,4 +1,4 @@
-"""Writes the rows of the tables in docs/applications.md, and keeps the other rows."""
+"""Writes the rows of the tables in docs/reference/applications.md, and keeps the other rows."""
 
 
 def update(path, heading, cells):
@@ -22,7 +22,7 @@ def split(line):
 
 
 def link(application):
-    return f"[{application.title}](../tests/apps/{application.__module__.replace('.', '/')}.py)"
+    return f"[{application.title}](../../tests/apps/{application.__module__.replace('.', '/')}.py)"
 
 
 def record_outcomes(path, application, version, outcomes):

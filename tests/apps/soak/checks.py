@@ -13,7 +13,7 @@ from common import content
 
 from .shop import DATABASES
 
-# docs/consistency.md: after any other error, a write has no effect.
+# docs/concepts/consistency.md: after any other error, a write has no effect.
 COMMIT_UNKNOWN = "SQLITE_IOERR_COMMIT_UNKNOWN"
 MAYBE_APPLIED = {
     "TIMEOUT_MAYBE_APPLIED",
@@ -30,8 +30,8 @@ COLUMNS = {
 # How much each measurement may grow: a fraction, or a fixed amount if that is more.
 # A request in progress has a connection, which takes 8 descriptors.
 GROWTH = {"memory MiB": (0.1, 2), "descriptors": (0, 16), "threads": (0, 4)}
-# docs/operations.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast. Each further
-# database has its own WAL.
+# docs/guides/operations.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast. Each
+# further database has its own WAL.
 DISK_OVERHEAD_MIB, WAL_MIB = 80, 8
 
 
@@ -93,7 +93,7 @@ class Limit:
 
 
 class Mirror:
-    """The rows that webhook requests describe. It skips repeated IDs, as docs/webhooks.md says."""
+    """The rows that webhook requests describe. It skips repeated IDs (docs/guides/webhooks.md)."""
 
     def __init__(self):
         self.rows = {}

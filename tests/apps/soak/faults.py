@@ -27,9 +27,10 @@ from .resources import DATABASE
 # Longer than the timeouts of the node and of gunicorn, so that requests cannot wait for the end.
 OUTAGE_SECONDS = 35
 CONNECTION = ("refused", "disconnected")
-# docs/errors.md
+# docs/reference/errors.md
 NO_MAJORITY = ("NO_LEADER", "NO_QUORUM", "TIMEOUT", "TIMEOUT_MAYBE_APPLIED", "PEER_TIMEOUT")
-# docs/existing-applications.md: an instance that is being replaced cannot commit, and is killed.
+# docs/guides/existing-applications.md: an instance that is being replaced cannot commit, and is
+# killed.
 REPLACED = ("SQLITE_IOERR", COMMIT_UNKNOWN, "disconnected")
 # The same page: a standby takes over from a silent machine after about 4 s, and from one whose disk
 # hangs after 6 to 9 s.
@@ -66,8 +67,8 @@ def move_standby(run, target):
 
 
 def deploy(run, victim):
-    """Replaces the workers of one machine after another, as in docs/deployment.md."""
-    # docs/processes.md: the node's own ports are closed during a takeover.
+    """Replaces the workers of one machine after another, as in docs/guides/deployment.md."""
+    # docs/concepts/processes.md: the node's own ports are closed during a takeover.
     run.allow(run.machines, "http", CONNECTION)
     for machine in run.machines:
         reload(machine)
@@ -82,7 +83,7 @@ def reload(machine):
 
 def migration(run, victim):
     """Rebuilds the table that all clients write to. Reads must continue."""
-    # docs/sessions.md: writers wait for the write lock until their timeout.
+    # docs/concepts/sessions.md: writers wait for the write lock until their timeout.
     run.allow(run.machines, "write", ["SQLITE_BUSY"])
     victim.migrate("0002")
 
@@ -95,7 +96,7 @@ def kill_worker(run, victim):
 
 def kill_owner(run, victim):
     """Kills the worker that runs the node."""
-    # docs/processes.md
+    # docs/concepts/processes.md
     run.allow([victim], "http", CONNECTION)
     run.allow([victim], "django", ["disconnected"])
     run.allow([victim], "django write", [COMMIT_UNKNOWN])
@@ -207,7 +208,7 @@ def hung_disk(run, victim):
     run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])
     allow_conflicts(run, victim)
     run.allow([victim], "standby", REPLACED)
-    # "When a node is slow" in docs/high-availability.md
+    # "When a node is slow" in docs/concepts/high-availability.md
     seconds = 5 if victim.status()["state"] == "leader" else 3
     victim.hung_flag.touch()
     outage(run, victim, DISK_TAKEOVER, seconds)

@@ -23,7 +23,7 @@ AUTHORIZATION = {"Authorization": "Basic " + base64.b64encode(f"soak:{PASSWORD}"
 
 
 class RequestError(Exception):
-    """A failed request. `code` is from docs/errors.md, or describes what the client saw."""
+    """A failed request. `code` is from docs/reference/errors.md, or says what the client saw."""
 
     def __init__(self, code, message):
         super().__init__(f"{code}: {message}")

@@ -328,7 +328,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
 
         It yields the current result, and then a new one whenever a write on any node changes it. A
         slow consumer gets only the newest result. The arguments are as for ``query``. See
-        docs/live-queries.md.
+        docs/guides/live-queries.md.
 
         Raises:
             ProgrammingError: The query is invalid, or becomes invalid after a schema change.
@@ -522,7 +522,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
     async def migrate(
         self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None
     ) -> MigrationReport:
-        """Apply pending migrations. See docs/migrations.md.
+        """Apply pending migrations. See docs/guides/migrations.md.
 
         Each migration is atomic and is applied once per cluster, even with concurrent callers. On
         return, this node reads the new schema.

@@ -121,7 +121,8 @@ class AsyncFeedMethods(Handle[NativeNode]):
     ) -> None:
         """Create a feed, which keeps each later change until it is acknowledged.
 
-        Repeating a definition does nothing, so every instance may call this. See docs/feeds.md.
+        Repeating a definition does nothing, so every instance may call this.
+        See docs/guides/feeds.md.
 
         Args:
             name: Identifies the feed in the cluster.

@@ -49,7 +49,9 @@ class AsyncNode(AsyncDatabase, AsyncClusterMethods, AsyncNodeVerbs):
         return node
 
     async def database(self, name: str) -> AsyncDatabase:
-        """Return the database ``name``, which works until the node closes. See docs/databases.md.
+        """Return the database ``name``, which works until the node closes.
+
+        See docs/guides/databases.md.
 
         Raises:
             ConfigError: There is no such database (``CONFIG_DATABASE_UNKNOWN``).
@@ -122,7 +124,7 @@ class AsyncNode(AsyncDatabase, AsyncClusterMethods, AsyncNodeVerbs):
 
         It covers this handle with its databases, transactions and sessions, and replaces any
         earlier hook. It runs in the caller's thread and context, so it must be quick. Its
-        exceptions are only logged. See docs/tracing.md.
+        exceptions are only logged. See docs/guides/tracing.md.
 
         Examples:
             >>> node.on_statement(lambda event: print(event.database, event.sql, event.error))
@@ -138,7 +140,7 @@ class AsyncNode(AsyncDatabase, AsyncClusterMethods, AsyncNodeVerbs):
     ) -> Request[AsyncLock]:
         """Acquire a cluster-wide lock.
 
-        Locks are not reentrant. A cancelled call holds nothing. See docs/locks.md.
+        Locks are not reentrant. A cancelled call holds nothing. See docs/guides/locks.md.
 
         Args:
             name: 1 to 255 bytes.

@@ -28,7 +28,7 @@ def _begin_open(dir: Path, **options: Unpack[Options]) -> Operation[NativeNode]:
 class Cluster:
     """Nodes in this process and in a temporary folder, which a test can stop and restart.
 
-    ``with`` closes them and deletes their files. See docs/testing-applications.md.
+    ``with`` closes them and deletes their files. See docs/guides/testing-applications.md.
 
     Attributes:
         urls: The ``quorumlite:`` URL of each node, for code that opens the node itself.

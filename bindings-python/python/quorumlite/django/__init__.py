@@ -3,5 +3,5 @@
 DATABASES = {"default": {"ENGINE": "quorumlite.django", "NAME": BASE_DIR / "data"}}
 
 It is Django's own backend for SQLite, on a connection from ``quorumlite.dbapi2``. See
-docs/python.md.
+docs/reference/python.md.
 """

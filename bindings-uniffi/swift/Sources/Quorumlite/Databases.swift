@@ -1,7 +1,7 @@
 internal import QuorumliteFFI
 
 extension Node {
-    /// Returns the database `name`, which works until the node is shut down. See docs/databases.md.
+    /// Returns the database `name`, which works until the node is shut down. See docs/guides/databases.md.
     ///
     /// ```swift
     /// try await node.createDatabase("users/ann")

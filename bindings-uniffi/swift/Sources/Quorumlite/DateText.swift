@@ -1,6 +1,6 @@
 import Foundation
 
-/// The stored form of a `Date` (docs/types.md).
+/// The stored form of a `Date` (docs/guides/types.md).
 ///
 /// Foundation's formatters do not fit: they keep only milliseconds, and unlike SQLite they use the
 /// Julian calendar before 1582.

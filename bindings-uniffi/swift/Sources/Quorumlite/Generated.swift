@@ -477,7 +477,7 @@ public struct Config: Sendable, Hashable {
     }
 }
 
-/// Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`.
+/// Where and how a cluster backs itself up: see `Config.backups` and `docs/guides/backups.md`.
 public struct Backups: Sendable, Hashable {
     /// `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`, or the path of a
     /// folder.
@@ -540,7 +540,7 @@ public struct Backups: Sendable, Hashable {
 }
 
 /// The backup from which an empty directory is initialized. See `Config.restore` and
-/// `docs/backups.md`.
+/// `docs/guides/backups.md`.
 public struct Restore: Sendable, Hashable {
     /// The same as `Backups.url`, or the path of a single full backup or of a SQLite file.
     public var url: String

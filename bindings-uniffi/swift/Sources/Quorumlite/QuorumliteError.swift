@@ -30,7 +30,7 @@ public enum QuorumliteError: Error, Sendable, Hashable {
 
     /// The details common to all error kinds.
     public struct Details: Sendable, Hashable {
-        /// A stable code from docs/errors.md, such as `SQLITE_CONSTRAINT_UNIQUE`.
+        /// A stable code from docs/reference/errors.md, such as `SQLITE_CONSTRAINT_UNIQUE`.
         public let code: String
         /// What happened and how to fix it. The wording may change.
         public let message: String
@@ -50,7 +50,7 @@ extension QuorumliteError {
     public var details: Details { parts.1 }
     /// The name of the kind, the same in every language: `Sql`, `Constraint`, ...
     public var kind: String { parts.0 }
-    /// A stable code from docs/errors.md, such as `SQLITE_CONSTRAINT_UNIQUE`.
+    /// A stable code from docs/reference/errors.md, such as `SQLITE_CONSTRAINT_UNIQUE`.
     public var code: String { details.code }
     /// What happened and how to fix it. The wording may change.
     public var message: String { details.message }

@@ -3,7 +3,7 @@ internal import QuorumliteFFI
 
 /// A real cluster for an application's tests: nodes in this process and in a temporary folder, which
 /// a test can stop and restart. An index that is not in `nodes` traps, as in an array. See
-/// docs/testing-applications.md.
+/// docs/guides/testing-applications.md.
 ///
 /// ```swift
 /// let cluster = try await TestCluster.start()

@@ -110,7 +110,7 @@ extension Database {
     ///
     /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
     ///   however old) to `linearizable`. The default is the node's level. See
-    ///   `docs/consistency.md`.
+    ///   `docs/concepts/consistency.md`.
     /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
     ///   Older data fails with `STALE`. Given in seconds.
     /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
@@ -136,7 +136,7 @@ extension Database {
     ///
     /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
     ///   however old) to `linearizable`. The default is the node's level. See
-    ///   `docs/consistency.md`.
+    ///   `docs/concepts/consistency.md`.
     /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
     ///   Older data fails with `STALE`. Given in seconds.
     /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
@@ -159,7 +159,7 @@ extension Database {
     ///
     /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
     ///   however old) to `linearizable`. The default is the node's level. See
-    ///   `docs/consistency.md`.
+    ///   `docs/concepts/consistency.md`.
     /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
     ///   Older data fails with `STALE`. Given in seconds.
     /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
@@ -175,7 +175,7 @@ extension Database {
     ///
     /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
     ///   however old) to `linearizable`. The default is the node's level. See
-    ///   `docs/consistency.md`.
+    ///   `docs/concepts/consistency.md`.
     /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
     ///   Older data fails with `STALE`. Given in seconds.
     /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
@@ -196,7 +196,7 @@ extension Database {
     ///
     /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
     ///   however old) to `linearizable`. The default is the node's level. See
-    ///   `docs/consistency.md`.
+    ///   `docs/concepts/consistency.md`.
     /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
     ///   Older data fails with `STALE`. Given in seconds.
     /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and
@@ -223,7 +223,7 @@ extension Database {
     /// ```
     /// - Parameter consistency: How fresh the result must be, from `none` (the local copy,
     ///   however old) to `linearizable`. The default is the node's level. See
-    ///   `docs/consistency.md`.
+    ///   `docs/concepts/consistency.md`.
     /// - Parameter maxStaleness: The maximum age of this node's data, for `none` and `session`.
     ///   Older data fails with `STALE`. Given in seconds.
     /// - Parameter timeout: The timeout of the call. For a stream, it applies to opening it and

@@ -1,8 +1,9 @@
 //! [`ErrorCode`]: the definition of every error code.
 //!
-//! `make generate` derives the tables of `docs/errors.md` and the constants of the other languages
-//! from this file. The first paragraph of a code's comment says what has happened, and the second
-//! says what to do. Names are stored on disk, so a renamed code needs its old name in `wire.rs`.
+//! `make generate` derives the tables of `docs/reference/errors.md` and the constants of the other
+//! languages from this file. The first paragraph of a code's comment says what has happened, and
+//! the second says what to do. Names are stored on disk, so a renamed code needs its old name in
+//! `wire.rs`.
 
 use std::fmt;
 
@@ -54,7 +55,7 @@ error_codes! {
         /// needs more than 256 MiB.
         ///
         /// Fix the statement or the line that the message names. Send several statements with
-        /// `execute_batch` or as a script. See `docs/sessions.md#scripts`.
+        /// `execute_batch` or as a script. See `docs/concepts/sessions.md#scripts`.
         SqlInvalid = "SQL_INVALID",
 
         /// The text, or every item of the batch, has no statement.
@@ -92,21 +93,21 @@ error_codes! {
         /// acknowledged a position twice.
         ///
         /// Roll back, discard the unacknowledged commits, and read the next one. See
-        /// `docs/feeds.md#standbys-and-takeover`.
+        /// `docs/guides/feeds.md#standbys-and-takeover`.
         ConflictFeed = "CONFLICT_FEED",
 
         /// The cluster no longer knows whether it applied this write in the outbox: it was added
         /// under another device's token, or comes from a very old backup.
         ///
         /// Check the data, and add the write again if it is missing. See
-        /// `docs/devices.md#the-outbox`.
+        /// `docs/concepts/devices.md#the-outbox`.
         OutboxMaybeApplied = "OUTBOX_MAYBE_APPLIED",
 
         /// This write in the outbox may use a row that an earlier one inserts, and that write was
         /// rejected or its row has got another key. It could have reached somebody else's row.
         ///
         /// Check the data, and write again if necessary. See
-        /// `docs/devices.md#keys-and-dependent-writes`.
+        /// `docs/concepts/devices.md#keys-and-dependent-writes`.
         OutboxDependency = "OUTBOX_DEPENDENCY",
 
         /// A write in the outbox reached the log before the previous one had an outcome.
@@ -121,7 +122,8 @@ error_codes! {
 
         /// A lock was lost before its release; a write that it guarded was not applied.
         ///
-        /// Acquire it again, and check what changed meanwhile. See `docs/locks.md#losing-a-lock`.
+        /// Acquire it again, and check what changed meanwhile. See
+        /// `docs/guides/locks.md#losing-a-lock`.
         LockLost = "LOCK_LOST",
     }
 
@@ -129,7 +131,7 @@ error_codes! {
         /// A transaction with this idempotency key has already committed, at the log index in the
         /// message. This attempt changed nothing.
         ///
-        /// Treat it as done. See `docs/consistency.md#writing-exactly-once`.
+        /// Treat it as done. See `docs/concepts/consistency.md#writing-exactly-once`.
         AlreadyCommitted = "ALREADY_COMMITTED",
     }
 
@@ -197,7 +199,7 @@ error_codes! {
         /// The system database, the outbox or a script cannot be read or written.
         ///
         /// Fix the disk, the permissions or the free space, as the message says. See
-        /// `docs/devices.md#the-outbox`.
+        /// `docs/concepts/devices.md#the-outbox`.
         DiskError = "DISK_ERROR",
 
         /// The data directory or one of its files was removed, moved or replaced while the node was
@@ -246,7 +248,7 @@ error_codes! {
         /// unreachable. Any existing backup is unchanged.
         ///
         /// Free space, or choose another place. Automatic backups are retried. See
-        /// `docs/backups.md#when-something-fails`.
+        /// `docs/guides/backups.md#when-something-fails`.
         BackupFailed = "BACKUP_FAILED",
 
         /// A snapshot transfer between nodes was interrupted.
@@ -293,7 +295,7 @@ error_codes! {
         /// A read, a lock or `flush` timed out, or a write timed out before it was sent and has no
         /// effect.
         ///
-        /// Retry, or raise the timeout. See `docs/locks.md`.
+        /// Retry, or raise the timeout. See `docs/guides/locks.md`.
         Timeout = "TIMEOUT",
 
         /// The caller has cancelled the read, or closed the stream.
@@ -344,7 +346,7 @@ error_codes! {
 
         /// The call has met one of the limits on concurrent work. Nothing was applied.
         ///
-        /// Retry later, or do less at once. See `docs/errors.md#limits`.
+        /// Retry later, or do less at once. See `docs/reference/errors.md#limits`.
         BusyLimit = "BUSY_LIMIT",
 
         /// A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s), or a stream
@@ -363,13 +365,13 @@ error_codes! {
     Config {
         /// An option or an argument is invalid, or cannot be combined with another.
         ///
-        /// The message names it, and says what is allowed. See `docs/reference.md`.
+        /// The message names it, and says what is allowed. See `docs/reference/options.md`.
         ConfigInvalid = "CONFIG_INVALID",
 
         /// A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
         /// for a feed with a webhook.
         ///
-        /// Correct the argument that the message names. See `docs/feeds.md`.
+        /// Correct the argument that the message names. See `docs/guides/feeds.md`.
         ConfigFeed = "CONFIG_FEED",
 
         /// The database or the backup file already exists, or a feed with this name has other
@@ -385,14 +387,14 @@ error_codes! {
 
         /// The feed exceeded its size limit, and its changes were discarded.
         ///
-        /// Drop it and create it with a snapshot. See `docs/feeds.md#the-size-limit`.
+        /// Drop it and create it with a snapshot. See `docs/guides/feeds.md#the-size-limit`.
         ConfigFeedLost = "CONFIG_FEED_LOST",
 
         /// The migrations are unreadable, have a missing or duplicated version, or differ from
         /// those that were applied.
         ///
         /// Restore the migration that the message names, and put changes into a new one. See
-        /// `docs/migrations.md`.
+        /// `docs/guides/migrations.md`.
         ConfigMigration = "CONFIG_MIGRATION",
 
         /// This user may not read and write the data directory, or its file system is read-only.
@@ -443,7 +445,8 @@ error_codes! {
 
         /// The data directory has the data of a token with another name, who may be another user.
         ///
-        /// Call `sign_out` first, or give each user a directory. See `docs/devices.md#signing-out`.
+        /// Call `sign_out` first, or give each user a directory. See
+        /// `docs/concepts/devices.md#signing-out`.
         ConfigTokenName = "CONFIG_TOKEN_NAME",
 
         /// `sign_out` would delete writes that have not reached the cluster. Nothing was deleted.
@@ -471,14 +474,16 @@ error_codes! {
         /// The SQLite file given to `load` or `import_file` is unreadable or damaged, or has
         /// changed since its import.
         ///
-        /// Check the file that the message names. See `docs/import-export.md#starting-from-a-file`.
+        /// Check the file that the message names. See
+        /// `docs/guides/import-export.md#starting-from-a-file`.
         ConfigLoad = "CONFIG_LOAD",
 
         /// A `--database` of `run` is invalid or differs from the running node's, the extension is
         /// missing, the application's SQLite cannot use it or encrypts the file, its user is not
         /// that of `run`, or a file is not replicated until you choose it.
         ///
-        /// Follow the message. See `docs/files.md` and `docs/existing-applications.md`.
+        /// Follow the message. See `docs/guides/files.md` and
+        /// `docs/guides/existing-applications.md`.
         ConfigDatabases = "CONFIG_DATABASES",
 
         /// The node has no database of this name, or none was named and it has only others than
@@ -593,7 +598,8 @@ error_codes! {
         /// session, `load_extension()` needs a driver, and SQL from the network may not use them,
         /// VACUUM INTO, or a function or virtual table that is not on its allow-list.
         ///
-        /// Use `transaction()`, a session or a driver, as the message says. See `docs/sessions.md`.
+        /// Use `transaction()`, a session or a driver, as the message says. See
+        /// `docs/concepts/sessions.md`.
         ForbiddenStatement = "FORBIDDEN_STATEMENT",
 
         /// The program at a member's address belongs to another cluster, or does not support this
@@ -638,7 +644,7 @@ error_codes! {
         /// Nothing was applied.
         ///
         /// Send the request to the active instance. `quorumlite run` ends this one. See
-        /// `docs/existing-applications.md#one-active-instance`.
+        /// `docs/guides/existing-applications.md#one-active-instance`.
         InstanceReplaced = "INSTANCE_REPLACED",
 
         /// The node was removed from the cluster while it was joining.

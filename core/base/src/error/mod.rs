@@ -30,7 +30,7 @@ pub enum Effect {
 }
 
 /// An error: its [`kind`](Error::kind) says what to do, its [`code`](Error::code) is stable and
-/// listed in `docs/errors.md`, its message is for people and may change.
+/// listed in `docs/reference/errors.md`, its message is for people and may change.
 #[derive(Clone)]
 pub struct Error(Box<Inner>);
 

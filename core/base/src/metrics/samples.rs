@@ -43,7 +43,7 @@ pub struct Sample {
     pub(super) value: Value,
 }
 
-/// Collects all metrics of a node. `docs/monitoring.md` says which to watch.
+/// Collects all metrics of a node. `docs/guides/monitoring.md` says which to watch.
 pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     let mut all = Vec::with_capacity(64);
     let node = || vec![("node", status.node_id.clone())];

@@ -498,7 +498,7 @@ impl Config {
     /// path is resolved against the current working directory now.
     ///
     /// `dir` may also be a URL with options, such as `quorumlite:data?database=ann`
-    /// (`docs/databases.md`). That is read, and its path resolved, when the node opens.
+    /// (`docs/guides/databases.md`). That is read, and its path resolved, when the node opens.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         let dir = dir.into();
         let url = Url::of(&dir);

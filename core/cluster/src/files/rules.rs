@@ -1,4 +1,5 @@
-//! [`decide`]: what follows when a file differs from the log. `docs/files.md` has the same table.
+//! [`decide`]: what follows when a file differs from the log. `docs/guides/files.md` has the same
+//! table.
 //!
 //! In a cluster, one machine's file never overrules the others, unless the application that runs
 //! there has clearly asked for that. A standalone node has no other copy, so it accepts what SQLite

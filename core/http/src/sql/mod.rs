@@ -1,4 +1,4 @@
-//! The SQL endpoints of rqlite's API, which `docs/http.md` describes.
+//! The SQL endpoints of rqlite's API, which `docs/reference/http.md` describes.
 //!
 //! [`body`] parses a request's elements, [`plan`] splits them into statements, [`run`] executes
 //! those, [`output`] encodes the results, and [`response`] sends them.

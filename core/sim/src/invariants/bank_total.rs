@@ -1,6 +1,6 @@
 //! Transfers preserve the total balance, at every consistency level: writes are atomic, and a read
 //! sees one state (Gray and Reuter, "Transaction Processing", 1993, section 1.2;
-//! `docs/consistency.md`, "Reads").
+//! `docs/concepts/consistency.md`, "Reads").
 
 use crate::identity::current_node;
 use crate::trace::require;

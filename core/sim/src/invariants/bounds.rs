@@ -1,5 +1,5 @@
 //! Resource use does not grow with history. An idle node's log, directory and memory stay within
-//! bounds set by its options and data (`docs/operations.md`).
+//! bounds set by its options and data (`docs/guides/operations.md`).
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! No call finds a value that was replaced before it began, even if the write that replaced it has
-//! changed nothing (`docs/consistency.md`). This is a regular register with several writers
-//! (Lamport, "On Interprocess Communication", 1986). Values may repeat, and the first one is 0.
+//! changed nothing (`docs/concepts/consistency.md`). This is a regular register with several
+//! writers (Lamport, "On Interprocess Communication", 1986). Values may repeat, and the first one
+//! is 0.
 
 use quorumlite::Consistency;
 

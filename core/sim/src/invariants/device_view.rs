@@ -1,5 +1,5 @@
 //! A device's reads show its confirmed state plus its pending writes, each exactly once
-//! (`docs/devices.md`, "Offline writes").
+//! (`docs/concepts/devices.md`, "Offline writes").
 
 /// What a device has read from a list to which its writes append, in this order. It has added no
 /// write meanwhile, but commits may have arrived.

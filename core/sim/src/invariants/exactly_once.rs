@@ -1,6 +1,6 @@
 //! An acknowledged write is applied exactly once, a definitely failed write never, and any other
-//! write at most once (`docs/consistency.md`, "Writes"; Lee et al., "Implementing Linearizability
-//! at Large Scale and Low Latency", SOSP 2015).
+//! write at most once (`docs/concepts/consistency.md`, "Writes"; Lee et al., "Implementing
+//! Linearizability at Large Scale and Low Latency", SOSP 2015).
 
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Display};
@@ -18,7 +18,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Classifies a result strictly by the table in `docs/consistency.md`.
+    /// Classifies a result strictly by the table in `docs/concepts/consistency.md`.
     pub fn of<T>(result: &Result<T, Error>) -> Outcome {
         let Err(error) = result else { return Outcome::Applied };
         match (error.kind(), error.code()) {

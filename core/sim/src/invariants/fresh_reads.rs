@@ -1,6 +1,6 @@
 //! A read at `acknowledged` or `linearizable` sees every write that was acknowledged, on
 //! any node, before the read began. So does the read of a transaction that commits a write
-//! (`docs/consistency.md`, "Reads").
+//! (`docs/concepts/consistency.md`, "Reads").
 
 use std::collections::BTreeSet;
 

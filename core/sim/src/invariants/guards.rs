@@ -1,6 +1,6 @@
 //! A write with a lock's guard or fence commits only while that holder has the lock
-//! (`docs/locks.md`; Kleppmann, "How to do distributed locking", 2016). A token is the log index of
-//! its acquisition.
+//! (`docs/guides/locks.md`; Kleppmann, "How to do distributed locking", 2016). A token is the log
+//! index of its acquisition.
 
 use std::collections::BTreeMap;
 

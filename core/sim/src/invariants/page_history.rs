@@ -1,4 +1,5 @@
-//! The transactions of a driver's connections form one chain (`docs/existing-applications.md`).
+//! The transactions of a driver's connections form one chain
+//! (`docs/guides/existing-applications.md`).
 //!
 //! Each appends its own ID at the position after the last that it has read. So the chain must have
 //! every acknowledged ID where its writer put it, no ID of a failed commit, and all that readers

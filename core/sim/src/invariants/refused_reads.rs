@@ -1,5 +1,5 @@
 //! A node that has failed refuses all reads, and the metrics count every refused read
-//! (`docs/monitoring.md`).
+//! (`docs/guides/monitoring.md`).
 
 use std::time::Duration;
 

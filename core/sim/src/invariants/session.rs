@@ -1,5 +1,6 @@
 //! A handle reads its own writes, and never reads something older than it has read before (Terry et
-//! al., "Session Guarantees for Weakly Consistent Replicated Data", 1994; `docs/consistency.md`,
+//! al., "Session Guarantees for Weakly Consistent Replicated Data", 1994;
+//! `docs/concepts/consistency.md`,
 //! "session").
 
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};

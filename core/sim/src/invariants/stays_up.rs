@@ -1,6 +1,6 @@
 //! A node stops only if its own disk fails, and leaves its cluster only on request. All other
 //! faults cause transient errors: never `Corruption`, and none that blames the caller
-//! (`docs/errors.md`).
+//! (`docs/reference/errors.md`).
 
 use quorumlite::{Error, ErrorCode, ErrorKind, Status};
 

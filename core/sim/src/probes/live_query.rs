@@ -1,5 +1,5 @@
 //! A live query never goes back, and ends with the latest result, across snapshots and repairs too
-//! (`docs/live-queries.md`).
+//! (`docs/guides/live-queries.md`).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! After all faults are repaired, every node serves again within a bound, with no help except
-//! process restarts (Alpern and Schneider, "Defining Liveness", 1985; `docs/operations.md`).
+//! process restarts (Alpern and Schneider, "Defining Liveness", 1985; `docs/guides/operations.md`).
 
 use std::time::Duration;
 

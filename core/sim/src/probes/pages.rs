@@ -1,5 +1,5 @@
 //! On a healthy cluster, every node has every database, and the write lock keeps its promises
-//! (`docs/existing-applications.md`).
+//! (`docs/guides/existing-applications.md`).
 
 use std::thread::{scope, sleep};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! On a healthy cluster every IMMEDIATE transaction gets the write lock and commits. A holder that
 //! is unreachable loses the lock within 3 s, and a write that runs away loses it at its timeout
-//! (`docs/transactions.md`).
+//! (`docs/concepts/transactions.md`).
 
 use std::thread::scope;
 use std::time::Duration;

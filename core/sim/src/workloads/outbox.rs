@@ -1,5 +1,5 @@
 //! Writes through the durable outbox of a dial-out replica. Each is applied exactly once and in
-//! order, or is reported as rejected, and reads show it meanwhile (`docs/devices.md`).
+//! order, or is reported as rejected, and reads show it meanwhile (`docs/concepts/devices.md`).
 
 use std::collections::BTreeSet;
 

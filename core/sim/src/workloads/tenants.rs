@@ -1,6 +1,7 @@
-//! Databases that are created, written and dropped under a few names (`docs/databases.md`). Each
-//! creation has a number, its generation. A name is a register of generations, in which 0 stands
-//! for no database. A row stays in the generation to which it was written, and appears in no other.
+//! Databases that are created, written and dropped under a few names (`docs/guides/databases.md`).
+//! Each creation has a number, its generation. A name is a register of generations, in which 0
+//! stands for no database. A row stays in the generation to which it was written, and appears in no
+//! other.
 
 use std::collections::BTreeMap;
 

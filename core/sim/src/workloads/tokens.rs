@@ -1,5 +1,5 @@
 //! Members and devices with tokens append to the databases that those tokens cover. Whatever a
-//! device reads must be a committed state: the beginning of one list (`docs/devices.md`).
+//! device reads must be a committed state: the beginning of one list (`docs/concepts/devices.md`).
 
 use std::sync::{LazyLock, Mutex, MutexGuard};
 

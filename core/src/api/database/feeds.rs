@@ -1,4 +1,4 @@
-//! Creating, listing and opening change feeds. See `docs/feeds.md`.
+//! Creating, listing and opening change feeds. See `docs/guides/feeds.md`.
 
 use std::time::Duration;
 

@@ -22,7 +22,7 @@ impl Database {
     }
 }
 
-/// Writes that survive restarts and any time offline (`docs/devices.md`).
+/// Writes that survive restarts and any time offline (`docs/concepts/devices.md`).
 ///
 /// While the node is open, it sends them in the order of their IDs. Each is applied exactly once,
 /// or is listed as [rejected](Outbox::rejected). On a dial-out replica, reads show the pending

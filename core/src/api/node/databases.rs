@@ -1,4 +1,4 @@
-//! Listing, using and dropping the databases of a node. See `docs/databases.md`.
+//! Listing, using and dropping the databases of a node. See `docs/guides/databases.md`.
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;

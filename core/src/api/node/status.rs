@@ -89,7 +89,7 @@ impl Node {
     }
 
     /// This node's metrics in the Prometheus text format: the numbers of [`Node::status`], and
-    /// counters since the node opened. See `docs/monitoring.md`. It waits only as
+    /// counters since the node opened. See `docs/guides/monitoring.md`. It waits only as
     /// [`Node::status`] does.
     ///
     /// They are also sent every two seconds to the `metrics` (0.25) recorder, if one was installed

@@ -1,4 +1,5 @@
-//! Issuing, listing and revoking device tokens, and a device's use of its own. See `docs/devices.md`.
+//! Issuing, listing and revoking device tokens, and a device's use of its own. See
+//! `docs/concepts/devices.md`.
 
 use std::time::Duration;
 

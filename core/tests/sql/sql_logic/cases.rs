@@ -86,7 +86,8 @@ async fn run_statement(db: &mut Database, sql: &str, outcome: &mut Outcome) -> R
     }
 }
 
-/// Foreign keys are always on, and no statement says so: see "Defaults" in docs/COMPAT.md.
+/// Foreign keys are always on, and no statement says so: see "Defaults" in
+/// docs/reference/compatibility.md.
 fn is_default(sql: &str) -> bool {
     let sql: String = sql.split_whitespace().collect::<String>().to_ascii_lowercase();
     matches!(&*sql, "pragmaforeign_keys=on" | "pragmaforeign_keys=1" | "pragmaforeign_keys=true")

@@ -3,7 +3,8 @@
 //! The files are not part of this repository: they are looked for in `shared/sqllogictest` beside
 //! it, or where QUORUMLITE_SQLLOGICTEST points to; without them these tests are skipped. Where
 //! a result must differ, `exceptions.tsv` names the case (file, case or line, and the section of
-//! docs/COMPAT.md that gives the reason), and the test fails when it differs no more.
+//! docs/reference/compatibility.md that gives the reason), and the test fails when it differs no
+//! more.
 
 mod cases;
 mod database;
@@ -29,7 +30,7 @@ pub struct Outcome {
     pub queries: usize,
     cases: usize,
     excepted: usize,
-    /// File and case to the section of docs/COMPAT.md.
+    /// File and case to the section of docs/reference/compatibility.md.
     exceptions: BTreeMap<(String, String), String>,
     failures: Vec<String>,
 }
@@ -141,14 +142,14 @@ async fn cluster_of_three() {
 
 #[test]
 fn every_exception_has_its_reason_in_compat_md() {
-    let compat = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/COMPAT.md");
-    let compat = std::fs::read_to_string(compat).expect("docs/COMPAT.md");
+    let compat = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/compatibility.md");
+    let compat = std::fs::read_to_string(compat).expect("docs/reference/compatibility.md");
     let anchors = compat.to_lowercase().replace(' ', "-");
     for ((file, case), section) in Outcome::load().exceptions {
         let found = anchors.lines().any(|line| line.strip_prefix("##-") == Some(section.as_str()));
         assert!(
             found || section == "reused-file",
-            "{file} {case}: docs/COMPAT.md has no section {section:?}"
+            "{file} {case}: docs/reference/compatibility.md has no section {section:?}"
         );
     }
 }

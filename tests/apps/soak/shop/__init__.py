@@ -13,7 +13,7 @@ def describe(error):
 
 
 def code_of(error):
-    """The cases under "Errors" in docs/existing-applications.md."""
+    """The cases under "Errors" in docs/guides/existing-applications.md."""
     number = getattr(error, "sqlite_errorcode", None)
     if number is None:
         return getattr(error, "code", type(error).__name__)

@@ -137,7 +137,7 @@ public abstract class DatabaseVerbs internal constructor() {
      * }
      * ```
      *
-     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/consistency.md`.
+     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/concepts/consistency.md`.
      * @param maxStaleness The maximum age of this node's data, for `NONE` and `SESSION`. Older data fails with `STALE`.
      * @param timeout The timeout of the call. For a stream, it applies to opening it and to each batch.
      * @param confirmed Reads only what the cluster has confirmed. By default, a dial-out replica also shows the pending writes of its outbox.
@@ -172,7 +172,7 @@ public abstract class DatabaseVerbs internal constructor() {
      * val name: String? = node.queryOne("SELECT * FROM person WHERE id = ?", 1)?.string("name")
      * ```
      *
-     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/consistency.md`.
+     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/concepts/consistency.md`.
      * @param maxStaleness The maximum age of this node's data, for `NONE` and `SESSION`. Older data fails with `STALE`.
      * @param timeout The timeout of the call. For a stream, it applies to opening it and to each batch.
      * @param confirmed Reads only what the cluster has confirmed. By default, a dial-out replica also shows the pending writes of its outbox.
@@ -203,7 +203,7 @@ public abstract class DatabaseVerbs internal constructor() {
      * val count = node.queryValue<Long>("SELECT count(*) FROM person")
      * ```
      *
-     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/consistency.md`.
+     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/concepts/consistency.md`.
      * @param maxStaleness The maximum age of this node's data, for `NONE` and `SESSION`. Older data fails with `STALE`.
      * @param timeout The timeout of the call. For a stream, it applies to opening it and to each batch.
      * @param confirmed Reads only what the cluster has confirmed. By default, a dial-out replica also shows the pending writes of its outbox.
@@ -238,7 +238,7 @@ public abstract class DatabaseVerbs internal constructor() {
      * ```
      *
      * @param sql one read-only statement.
-     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/consistency.md`.
+     * @param consistency How fresh the result must be, from `NONE` (the local copy, however old) to `LINEARIZABLE`. The default is the node's level. See `docs/concepts/consistency.md`.
      * @param maxStaleness The maximum age of this node's data, for `NONE` and `SESSION`. Older data fails with `STALE`.
      * @param timeout The timeout of the call. For a stream, it applies to opening it and to each batch.
      * @param idleTimeout How long a stream may go unread; 5 minutes if unset. It then releases its snapshot and fails with `BUSY_TRANSACTION_TIME`.

@@ -405,7 +405,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     avoidLeadership = avoidLeadership,
 )
 
-/** Where and how a cluster backs itself up: see `Config.backups` and `docs/backups.md`. */
+/** Where and how a cluster backs itself up: see `Config.backups` and `docs/guides/backups.md`. */
 public data class Backups(
     /**
      * `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`, or the path of a
@@ -453,7 +453,7 @@ internal fun Backups.toNative() = io.quorumlite.ffi.Backups(
 
 /**
  * The backup from which an empty directory is initialized. See `Config.restore` and
- * `docs/backups.md`.
+ * `docs/guides/backups.md`.
  */
 public data class Restore @JvmOverloads constructor(
     /** The same as `Backups.url`, or the path of a single full backup or of a SQLite file. */

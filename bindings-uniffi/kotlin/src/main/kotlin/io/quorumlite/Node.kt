@@ -17,7 +17,7 @@ public class Node internal constructor(handle: NativeNode) : NodeVerbs(handle), 
     @Volatile internal var statementHook: ((StatementEvent) -> Unit)? = null
 
     /**
-     * Returns the database [name], which works until the node is closed. See docs/databases.md.
+     * Returns the database [name], which works until the node is closed. See docs/guides/databases.md.
      *
      * ```kotlin
      * node.createDatabase("users/ann")
@@ -82,7 +82,8 @@ public class Node internal constructor(handle: NativeNode) : NodeVerbs(handle), 
     /**
      * Calls [hook] after each statement, batch, script and commit, or stops with `null`. It covers this handle with its
      * databases, transactions and sessions, and blocking connections that were opened on them. It replaces any earlier
-     * hook, and runs in the caller's coroutine. Its exceptions are only printed to standard error. See docs/tracing.md.
+     * hook, and runs in the caller's coroutine. Its exceptions are only printed to standard error. See
+     * docs/guides/tracing.md.
      *
      * ```kotlin
      * node.onStatement { event -> println("${event.sql} took ${event.duration}") }

@@ -7,7 +7,7 @@ import kotlinx.coroutines.ExperimentalCoroutinesApi
  * An error from a node; the subclass indicates how to handle it. Invalid arguments throw
  * [IllegalArgumentException] instead.
  *
- * @property code a stable code from docs/errors.md, such as `NO_LEADER`.
+ * @property code a stable code from docs/reference/errors.md, such as `NO_LEADER`.
  * @property retryable whether the same call can safely be repeated, and may then succeed.
  * @property maybeApplied whether the failed write, or a part of it, was or may still be applied.
  * @property leader the leader's node ID, if known.

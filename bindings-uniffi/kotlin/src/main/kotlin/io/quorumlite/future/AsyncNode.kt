@@ -173,8 +173,8 @@ public class AsyncNode(private val node: Node) : AsyncDatabase(node), AutoClosea
         calls.completion { node.signOut(discardPending) }
 
     /**
-     * Returns the database [name], which works until the node is closed. See docs/databases.md.
-     * See [Node.database].
+     * Returns the database [name], which works until the node is closed. See
+     * docs/guides/databases.md. See [Node.database].
      */
     public fun database(name: String): CompletableFuture<AsyncDatabase> =
         calls.promise { node.database(name).let { AsyncDatabase(it) } }

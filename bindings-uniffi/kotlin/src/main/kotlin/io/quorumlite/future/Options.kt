@@ -50,7 +50,8 @@ public class ReadOptions private constructor(
 
     /**
      * Sets `consistency`: How fresh the result must be, from `NONE` (the local copy, however
-     * old) to `LINEARIZABLE`. The default is the node's level. See `docs/consistency.md`.
+     * old) to `LINEARIZABLE`. The default is the node's level. See
+     * `docs/concepts/consistency.md`.
      */
     public fun consistency(consistency: Consistency): ReadOptions =
         ReadOptions(consistency, maxStaleness, timeout, confirmed)

@@ -18,7 +18,7 @@ import kotlinx.coroutines.runBlocking
 
 /**
  * Nodes in this process and in a temporary folder, which a test can stop and restart. The node with the index 0 has the
- * ID `n1`, and so on. See docs/testing-applications.md.
+ * ID `n1`, and so on. See docs/guides/testing-applications.md.
  *
  * ```
  * TestCluster.start().use { cluster ->
