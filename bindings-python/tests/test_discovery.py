@@ -271,6 +271,44 @@ def test_members_restart_without_the_registry(site: Site, key: str) -> None:
     site.wait_for(1, "new machines may not find this cluster")
 
 
+def test_the_members_find_each_other_after_all_have_moved(site: Site, key: str) -> None:
+    site.start(1, 2, 3, discovery=key, bootstrap_expect=3)
+    cluster_id = site.cluster_of(1, 2, 3)
+    for number in 1, 2, 3:
+        site.kill(f"n{number}")
+    site.port = find_free_port()
+    site.start(1, 2, 3, discovery=key, bootstrap_expect=3)
+    assert site.cluster_of(1, 2, 3) == cluster_id
+    moved = {site.address(number) for number in (1, 2, 3)}
+    eventually(lambda: set(read_key(site, key)["members"]) == moved)
+
+
+def test_a_short_command_gets_no_vote(site: Site, key: str) -> None:
+    once = ("run", "--database", "app.db", "--once", "--", "true")
+    site.start(9, command=once, discovery=key, bootstrap_expect=2)
+    site.wait_for(9, "it has no cluster")
+    site.start(1, 2, discovery=key, bootstrap_expect=2)
+    site.cluster_of(1, 2)
+    assert site.processes["n9"].wait(HANG) == 0
+    roles = {member["address"]: member["role"] for member in site.status(1)["members"]}
+    assert roles[site.address(9)] == "learner"
+
+
+def test_the_first_node_does_not_carry_on_alone_without_the_registry(site: Site, key: str) -> None:
+    site.start(2, discovery=key, bootstrap_expect=2)
+    site.wait_for(2, "1 of 2 nodes have started")
+    site.kill("n2")
+    site.start(1, discovery=key, bootstrap_expect=2, start_timeout=1)
+    site.processes["n1"].wait(HANG)
+    # The directory is now like one that has crashed just after creating the cluster.
+    site.start(1)
+    site.cluster_of(1)
+    for name in "n1", "registry":
+        site.kill(name)
+    site.start(1, discovery=key, bootstrap_expect=2, timeout=1)
+    site.wait_for(1, "a majority has not joined yet")
+
+
 def test_a_machine_without_credentials_says_so(site: Site, key: str) -> None:
     site.variables = {}
     site.start(1, discovery=key.replace("apps", "other"), bootstrap_expect=3, start_timeout=1)

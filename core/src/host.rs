@@ -20,10 +20,10 @@ pub use quorumlite_base::{
 #[doc(hidden)]
 pub use quorumlite_cluster::{canonical as create_data_directory, file_stamp};
 
-/// Whether the data directory `dir` has created a cluster, or has begun to join one. It is false if
-/// `dir` cannot be read, which opening it reports.
+/// The ID of the cluster that the data directory `dir` has created, or has begun to join. It is
+/// `None` too if `dir` cannot be read, which opening it reports.
 #[doc(hidden)]
-pub fn has_cluster(dir: &std::path::Path) -> bool {
-    let identity = quorumlite_cluster::StoredIdentity::read(dir).unwrap_or_default();
-    identity.is_some_and(|identity| identity.cluster_id.is_some())
+pub fn stored_cluster_id(dir: &std::path::Path) -> Option<String> {
+    let identity = quorumlite_cluster::StoredIdentity::read(dir).ok()??;
+    identity.cluster_id.as_ref().map(quorumlite_cluster::hex)
 }

@@ -96,6 +96,9 @@ impl Job {
             let databases = self.run_on_all(node).await?;
             on_report(Report { job: self.name, due, databases, duration: began.elapsed() });
             sleep_until(window_end).await;
+        } else {
+            let warning = format!("this node was too late for the scheduled {}", self.name);
+            print_warning(&warning, self.json);
         }
         // A long write can make the lock expire, which no longer matters.
         _ = lock.release().await;

@@ -3,7 +3,7 @@
 //! A node that is catching up must not campaign under an old membership, in which its name may
 //! refer to the member that it replaced.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -50,6 +50,8 @@ pub struct Leadership {
     pub(crate) read_leases: Arc<ReadLeases>,
     /// The members that should not lead, as of their last ping, and why.
     pub(crate) unfit: Mutex<BTreeMap<NodeId, &'static str>>,
+    /// The members that would hand leadership on at once.
+    pub(crate) avoiding: Mutex<BTreeSet<NodeId>>,
     /// The time of the last [`Leadership::resign`].
     pub(crate) resigned: watch::Sender<Option<Instant>>,
     /// The last term in which this node was found to lead before any follower had answered, and
@@ -181,10 +183,15 @@ impl Leadership {
     /// when another node leads or all attempts have failed.
     pub async fn step_down(&self) {
         let unfit: Vec<_> = self.unfit.lock().keys().cloned().collect();
-        if successor(&self.raft, &self.client, self.raft.timing, &unfit).is_some() {
+        let unwilling = [unfit.clone(), Vec::from_iter(self.avoiding.lock().clone())].concat();
+        let has_successor = |skipped: &[NodeId]| {
+            successor(&self.raft, &self.client, self.raft.timing, skipped).is_some()
+        };
+        let skipped = if has_successor(&unwilling) { unwilling } else { unfit };
+        if has_successor(&skipped) {
             self.recall_read_leases().await;
         }
-        step_down_avoiding(&self.raft, &self.client, self.raft.timing, unfit).await;
+        step_down_avoiding(&self.raft, &self.client, self.raft.timing, skipped).await;
     }
 
     /// Makes the other voters elect one of themselves. Unlike a transfer, this works if none of
@@ -209,6 +216,16 @@ impl Leadership {
             Some(reason) => unfit.insert(node_id.into(), reason),
             None => unfit.remove(&node_id.into()),
         };
+    }
+
+    /// Records whether a member avoids leadership. A leader that steps down prefers any other.
+    pub fn note_avoiding(&self, node_id: &str, avoids: bool) {
+        let mut avoiding = self.avoiding.lock();
+        if avoids {
+            avoiding.insert(node_id.into());
+        } else {
+            avoiding.remove(&node_id.into());
+        }
     }
 
     /// Ends the lease of `leader`, whose process has exited, so that this node grants votes at

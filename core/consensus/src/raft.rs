@@ -227,6 +227,7 @@ impl Consensus {
                 service: service.clone(),
                 read_leases: read_leases.clone(),
                 unfit: Mutex::default(),
+                avoiding: Mutex::default(),
                 resigned,
                 elected: Mutex::default(),
                 reported: options.is_dial_out.then(Mutex::default),

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::driver::{apply_url, close_obstructing};
 use crate::api::node::Node;
-use crate::host::has_cluster;
+use crate::host::stored_cluster_id;
 use crate::ipc::client::Dialer;
 use crate::local::LocalNode;
 
@@ -130,7 +130,8 @@ async fn open(config: Config, abandoned: CancellationToken) -> Result<Node> {
     if !config.client_only {
         close_obstructing(&config).await;
     }
-    let deadline = env::now() + config.opening_timeout(has_cluster(config.dir()));
+    let has_cluster = stored_cluster_id(config.dir()).is_some();
+    let deadline = env::now() + config.opening_timeout(has_cluster);
     let fence = Instance::of(config.dir()).and_then(|instance| instance.fence);
     let opening = Opening { config, memory, deadline, abandoned, fence };
     if opening.config.may_be_client() || opening.config.client_only {

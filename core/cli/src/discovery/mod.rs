@@ -5,6 +5,7 @@
 //! still check that they have found each other, and that none has a cluster. The members then keep
 //! their addresses in the key, and all later machines only join those.
 
+mod peers_file;
 mod record;
 #[cfg_attr(not(feature = "http"), path = "no_registry.rs")]
 mod registry;
@@ -12,9 +13,10 @@ mod registry;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use quorumlite::host::has_cluster;
+use quorumlite::host::stored_cluster_id;
 use quorumlite::{Config, Error, ErrorCode, Node, Result, Role};
 
+use self::peers_file::PeersFile;
 use self::record::{Record, Step};
 use self::registry::Registry;
 use crate::failure::print_warning;
@@ -42,6 +44,8 @@ pub struct Discovery {
     registry: Registry,
     /// The number of initial nodes. Without it, this node only joins.
     expected: Option<u32>,
+    /// See [`Discovery::for_brief_node`].
+    is_brief: bool,
     json: bool,
 }
 
@@ -57,7 +61,7 @@ impl DiscoveryArgs {
             return Err(Error::invalid("bootstrap_expect must be at least 2"));
         }
         let expected = expected.filter(|_| node.role != Some(Role::Learner));
-        Ok(Some(Discovery { registry: Registry::open(url)?, expected, json }))
+        Ok(Some(Discovery { registry: Registry::open(url)?, expected, is_brief: false, json }))
     }
 }
 
@@ -74,27 +78,37 @@ pub async fn open(config: Config, discovery: Option<Discovery>) -> Result<Node> 
     if address.ends_with(":0") {
         return Err(Error::invalid("discovery needs a fixed port: set one in listen"));
     }
-    let step = if has_cluster(config.dir()) {
-        discovery.look_up_for_restart(&address).await
-    } else {
-        Some(discovery.enroll(&address, config.start_timeout).await?)
+    let peers_file = PeersFile::in_dir(config.dir());
+    let step = match stored_cluster_id(config.dir()) {
+        Some(cluster_id) => match peers_file.load()? {
+            Some(peers) => Some(Step::Form(peers)),
+            None => discovery.look_up_for_restart(&address, &cluster_id).await,
+        },
+        None => Some(discovery.enroll(&address, config.start_timeout).await?),
     };
-    let opened = match step {
-        Some(Step::Form(peers)) => Node::open(config.peers(peers)).await,
-        Some(Step::Join(members)) => {
-            let mut config = config.join(members);
-            // It is for the node that creates the cluster.
-            config.restore = None;
-            Node::open(config).await
+    let config = match step {
+        Some(Step::Form(peers)) => {
+            peers_file.save(&peers)?;
+            config.peers(peers)
         }
-        _ => Node::open(config).await,
+        Some(Step::Join(members)) => discovery.joining(config, members),
+        Some(Step::Wait(_)) | None => config,
     };
-    let node = opened.map_err(|error| discovery.advise(error))?;
+    let node = Node::open(config).await.map_err(|error| discovery.advise(error))?;
+    peers_file.remove();
+    // A new cluster should be in the key before it has data. The task reports a failure.
+    _ = tokio::time::timeout(RESTART_TIMEOUT, discovery.update(&node)).await;
     tokio::spawn(discovery.keep_current(node.clone()));
     Ok(node)
 }
 
 impl Discovery {
+    /// For a node that exits with a short command, and so must not count towards the majority. It
+    /// forms no cluster, and joins without a vote.
+    pub fn for_brief_node(self) -> Discovery {
+        Discovery { expected: None, is_brief: true, ..self }
+    }
+
     /// Waits until this machine can form the cluster or join it.
     async fn enroll(&self, address: &str, timeout: Duration) -> Result<Step> {
         let began = Instant::now();
@@ -127,10 +141,27 @@ impl Discovery {
         Ok(record.step(address))
     }
 
-    /// A member knows the others itself, and needs the key only if they have all moved.
-    async fn look_up_for_restart(&self, address: &str) -> Option<Step> {
-        let (record, _) = tokio::time::timeout(RESTART_TIMEOUT, self.read()).await.ok()?.ok()?;
-        Some(record.step(address))
+    /// A member knows the others itself, and needs the key only if they have moved. If all have, they
+    /// have no leader to update the key, so each adds its own address.
+    async fn look_up_for_restart(&self, address: &str, cluster_id: &str) -> Option<Step> {
+        let look_up = async {
+            loop {
+                let (mut record, version) = self.read().await.ok()?;
+                if !record.add_moved_member(address, cluster_id)
+                    || self.registry.compare_and_set(version, &record.encode()).await.ok()?
+                {
+                    return Some(record.step(address));
+                }
+            }
+        };
+        tokio::time::timeout(RESTART_TIMEOUT, look_up).await.ok()?
+    }
+
+    fn joining(&self, config: Config, members: Vec<String>) -> Config {
+        let mut config = config.join(members);
+        // It is for the node that creates the cluster.
+        config.restore = None;
+        if self.is_brief { config.keep_role().role(Role::Learner) } else { config }
     }
 
     async fn keep_current(self, node: Node) {

@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The addresses of members that keep moving are dropped beyond this number, the oldest first.
+const MAX_MEMBERS: usize = 64;
+
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// The number of initial nodes, or 0 until one of them has said it.
@@ -55,6 +58,17 @@ impl Record {
         self.expected = expected;
         self.initial.push(address.to_owned());
         Ok(true)
+    }
+
+    /// Adds the address of a member of this cluster, if it is new. Returns whether it was.
+    pub fn add_moved_member(&mut self, address: &str, cluster_id: &str) -> bool {
+        let is_known = self.members.iter().any(|member| member == address);
+        if is_known || self.cluster_id.as_deref() != Some(cluster_id) {
+            return false;
+        }
+        self.members.drain(..self.members.len().saturating_sub(MAX_MEMBERS - 1));
+        self.members.push(address.to_owned());
+        true
     }
 
     /// What the machine at `address` does next.

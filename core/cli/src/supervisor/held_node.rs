@@ -15,8 +15,9 @@ use super::replication::Replication;
 use super::running_file::RunningFile;
 use super::supervisor_file::SupervisorFile;
 use super::{say, summary};
+use crate::discovery::{self, Discovery};
 use crate::failure::{Failure, print_error, unusable};
-use crate::{discovery, paths};
+use crate::paths;
 
 /// How long closing waits for the replicated folders to be synced.
 const SYNC_TIME: Duration = Duration::from_secs(5);
@@ -71,6 +72,8 @@ impl HeldNode {
         // Opening can take long, and a `run` that starts meanwhile must not become the supervisor.
         let early = listens.then(|| Duty::choose(dir, args, true, port_error)).transpose()?;
         let stays = matches!(early, Some(Duty::Supervise(..)));
+        let is_brief = !stays && variables.node.role.is_none();
+        let discovery = if is_brief { discovery.map(Discovery::for_brief_node) } else { discovery };
         let node = discovery::open(variables.config(dir, stays)?, discovery).await?;
         let described = async {
             // Without any variables, this process may have attached to a member.

@@ -6,8 +6,9 @@
 //! peer, or waits for the peers that do not respond.
 //!
 //! With `bootstrap_expect`, DNS says who the peers are, and its answer can change. A node that has
-//! reported a set keeps asking the machines of that set, so it cannot help to form a second cluster
-//! with others. Nothing here can tell that two groups have answers with no machine in common.
+//! reported a set keeps asking the machines of that set until it restarts, so it does not help to form
+//! a second cluster with others. Nothing here can tell that two groups have answers with no running
+//! node in common.
 //!
 //! Nodes with a file to import take precedence. They append its hash to the digest that they
 //! report, so all peers choose the same node.
@@ -67,7 +68,10 @@ impl Bootstrap {
             let import_hash = wanted.import_hash.as_deref();
             let missing = match self.discover(&peers, &mut promised, import_hash).await? {
                 Discovery::Cluster => {
-                    self.join(wanted, deadline).await?;
+                    // DNS may no longer list the member that has answered.
+                    let mut wanted = wanted.clone();
+                    wanted.join.extend(promised);
+                    self.join(&wanted, deadline).await?;
                     self.wait_for_all(peers.count, deadline).await;
                     return Ok(());
                 }
@@ -154,7 +158,8 @@ impl Bootstrap {
         let me = self.replica.node_id();
         let instance = self.replica.identity.instance();
         let mut addresses = peers.resolve().await;
-        addresses.extend(promised.iter().cloned());
+        let dropped = Vec::from_iter(promised.difference(&addresses).cloned());
+        addresses.extend(dropped.iter().cloned());
         // A node may be unable to reach its own advertised address.
         let others: Vec<_> = addresses.iter().filter(|a| !self.peers.is_own(a)).cloned().collect();
         if others.is_empty() && !peers.has_shared_names {
@@ -189,7 +194,13 @@ impl Bootstrap {
                 Err(e) => missing.push(e.message().to_owned()),
             }
         }
-        if addresses.len() != peers.count {
+        if !dropped.is_empty() {
+            missing.push(format!(
+                "peers no longer resolves to {}, which may be forming a cluster with this node. If \
+                 that machine is gone, restart this node",
+                dropped.join(", ")
+            ));
+        } else if addresses.len() != peers.count {
             let found = Vec::from_iter(addresses.iter().map(String::as_str)).join(", ");
             let count = peers.count;
             missing.push(format!("bootstrap_expect is {count}, but peers resolves to: {found}"));

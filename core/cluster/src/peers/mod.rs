@@ -350,6 +350,7 @@ impl Peers {
         self.consensus.membership.record_contact(node_id);
         self.replica.record_membership(&pong);
         self.consensus.leadership.note_unfit(node_id, self.unfitness(node_id, &pong));
+        self.consensus.leadership.note_avoiding(node_id, pong.avoids_leadership);
         // A starting node also pings its own ID, to find another process that uses it.
         if node_id != self.replica.node_id() {
             let url = Some(pong.http_url.clone()).filter(|url| !url.is_empty());

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env::{self, InjectedBug};
 use tokio::sync::mpsc;
 
@@ -16,11 +17,17 @@ use crate::writes::Writes;
 const COMPARISON_PAUSE: Duration = Duration::from_millis(800);
 /// How often a leader that avoids leadership looks for a successor.
 const HANDOVER_PAUSE: Duration = Duration::from_secs(1);
+/// The pauses between its handovers, if it keeps getting leadership back. A successor may have a
+/// fault that this node cannot see.
+const HANDOVER_BACKOFF: Backoff = Backoff::new(HANDOVER_PAUSE, Duration::from_secs(60));
 
 pub(super) struct Monitor {
     peers: Arc<Peers>,
     writes: Weak<Writes>,
     symptoms: Symptoms,
+    /// When this node has last handed over because it avoids leadership, and how many times it had
+    /// done so shortly before.
+    handovers: Option<(Instant, u32)>,
 }
 
 /// What the earlier checks have seen since this node began to lead.
@@ -33,7 +40,7 @@ struct Symptoms {
     /// When a comparison has last found no fast majority.
     shared_delay: Option<Instant>,
     /// When this node has last looked for a successor because it avoids leadership.
-    last_handover: Option<Instant>,
+    last_search: Option<Instant>,
 }
 
 impl Monitor {
@@ -42,6 +49,7 @@ impl Monitor {
             peers: peers.clone(),
             writes: Arc::downgrade(writes),
             symptoms: Symptoms::default(),
+            handovers: None,
         }
     }
 
@@ -144,12 +152,23 @@ impl Monitor {
     }
 
     fn is_handover_due(&mut self) -> bool {
-        let last = &mut self.symptoms.last_handover;
-        if !self.peers.avoids_leadership || last.is_some_and(|at| env::since(at) < HANDOVER_PAUSE) {
+        let has_searched =
+            self.symptoms.last_search.is_some_and(|at| env::since(at) < HANDOVER_PAUSE);
+        let has_handed_over = self
+            .handovers
+            .is_some_and(|(at, earlier)| env::since(at) < HANDOVER_BACKOFF.pause(earlier));
+        if !self.peers.avoids_leadership || has_searched || has_handed_over {
             return false;
         }
-        *last = Some(env::now());
+        self.symptoms.last_search = Some(env::now());
         true
+    }
+
+    fn record_handover(&mut self) {
+        let recent =
+            self.handovers.filter(|(at, _)| env::since(*at) < 2 * HANDOVER_BACKOFF.longest());
+        let earlier = recent.map_or(0, |(_, earlier)| earlier.saturating_add(1));
+        self.handovers = Some((env::now(), earlier));
     }
 
     /// Begins to compare this delayed leader with the other voters, unless it does so already.
@@ -180,11 +199,13 @@ impl Monitor {
         verdict == Verdict::Slow
     }
 
-    async fn act(&self, fault: Fault, action: Action) {
-        let leadership = &self.peers.replica.consensus.leadership;
+    async fn act(&mut self, fault: Fault, action: Action) {
+        let consensus = self.peers.replica.consensus.clone();
+        let leadership = &consensus.leadership;
         match action {
             Action::Transfer(successor) => match leadership.transfer_leadership(&successor).await {
                 Ok(()) if fault == Fault::AvoidsLeadership => {
+                    self.record_handover();
                     tracing::info!(successor, "this leader hands over, because {fault}");
                 }
                 Ok(()) => tracing::warn!(successor, "this leader hands over, because {fault}"),
