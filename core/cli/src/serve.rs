@@ -29,7 +29,9 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 pub fn serve(mut args: ServeArgs, json: bool) -> Result<(), Failure> {
     args.node.timeout.get_or_insert(DEFAULT_TIMEOUT);
     args.node.role.get_or_insert(Role::Voter);
-    let discovery = args.discovery.parse(&mut args.node, json)?;
+    let warn: fn(&str) =
+        if json { |text| print_warning(text, true) } else { |text| print_warning(text, false) };
+    let discovery = args.discovery.parse(&mut args.node, warn)?;
     let config = args.node.config(&args.dir)?.exclusive(true);
     config.validate()?;
     place_new_node(&args.dir)?;

@@ -19,7 +19,6 @@ use quorumlite::{Config, Error, ErrorCode, Node, Result, Role};
 use self::peers_file::PeersFile;
 use self::record::{Record, Step};
 use self::registry::Registry;
-use crate::failure::print_warning;
 use crate::node_options::NodeOptions;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -46,7 +45,8 @@ pub struct Discovery {
     expected: Option<u32>,
     /// See [`Discovery::for_brief_node`].
     is_brief: bool,
-    json: bool,
+    /// Prints a warning in the style of the command.
+    warn: fn(&str),
 }
 
 impl DiscoveryArgs {
@@ -54,14 +54,14 @@ impl DiscoveryArgs {
     ///
     /// # Errors
     /// `CONFIG_INVALID`.
-    pub fn parse(&self, node: &mut NodeOptions, json: bool) -> Result<Option<Discovery>> {
+    pub fn parse(&self, node: &mut NodeOptions, warn: fn(&str)) -> Result<Option<Discovery>> {
         let Some(url) = &self.discovery else { return Ok(None) };
         let expected = node.flags.bootstrap_expect.take();
         if expected.is_some_and(|count| count < 2) {
             return Err(Error::invalid("bootstrap_expect must be at least 2"));
         }
         let expected = expected.filter(|_| node.role != Some(Role::Learner));
-        Ok(Some(Discovery { registry: Registry::open(url)?, expected, is_brief: false, json }))
+        Ok(Some(Discovery { registry: Registry::open(url)?, expected, is_brief: false, warn }))
     }
 }
 
@@ -125,7 +125,7 @@ impl Discovery {
                 return Err(Error::new(ErrorCode::JoinFailed, message));
             }
             if began.elapsed() >= QUIET_TIME && reason != reported {
-                print_warning(&format!("waiting for {}: {reason}", self.registry), self.json);
+                (self.warn)(&format!("waiting for {}: {reason}", self.registry));
                 reported = reason;
             }
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -172,8 +172,7 @@ impl Discovery {
                 updated => updated.err().map(|error| error.message().to_owned()),
             };
             if let Some(problem) = problem.as_ref().filter(|_| problem != reported) {
-                let warning = format!("new machines may not find this cluster: {problem}");
-                print_warning(&warning, self.json);
+                (self.warn)(&format!("new machines may not find this cluster: {problem}"));
             }
             reported = problem;
             tokio::time::sleep(UPDATE_INTERVAL).await;
@@ -188,7 +187,9 @@ impl Discovery {
         let is_leader = status.leader_id.as_ref() == Some(&status.node_id);
         match &record.cluster_id {
             Some(id) if *id != status.cluster_id => {
-                return Err(self.invalid("belongs to another cluster. If that is gone, delete it"));
+                let delete = self.registry.delete_command();
+                let reason = format!("belongs to another cluster. If that is gone, run: {delete}");
+                return Err(self.invalid(&reason));
             }
             Some(_) if !is_leader => return Ok(()),
             _ => {}
@@ -221,9 +222,10 @@ impl Discovery {
             return error;
         }
         let key = &self.registry;
+        let delete = key.delete_command();
         error.with_advice(format!(
             "these addresses are from {key}. If those machines and their data are gone for good, \
-             delete that key to form a new cluster"
+             delete that key to form a new cluster: {delete}"
         ))
     }
 }

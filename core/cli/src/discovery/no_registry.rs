@@ -11,6 +11,10 @@ impl Registry {
         Err(Error::invalid("discovery needs a build with the Cargo feature http"))
     }
 
+    pub fn delete_command(&self) -> String {
+        match *self {}
+    }
+
     pub async fn get(&self) -> Result<Option<(Vec<u8>, u64)>> {
         match *self {}
     }

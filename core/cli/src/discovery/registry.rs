@@ -69,6 +69,15 @@ impl Registry {
         Ok(Registry { url: url.to_owned(), location, current: AtomicUsize::new(0), client })
     }
 
+    /// The command with which a user deletes the key.
+    pub fn delete_command(&self) -> String {
+        let key = &self.location.key;
+        match self.location.system {
+            System::Consul => format!("consul kv delete {key}"),
+            System::Etcd => format!("etcdctl del {key}"),
+        }
+    }
+
     /// The latest value and its version, or `None` if the key does not exist.
     ///
     /// # Errors
@@ -136,7 +145,8 @@ impl Registry {
                 Err(reason) => failures.push(format!("cannot use {server}: {reason}")),
             }
         }
-        Err(Error::new(ErrorCode::PeerUnreachable, failures.join("; ")))
+        let message = format!("{}. Check {}", failures.join("; "), self.location.settings());
+        Err(Error::new(ErrorCode::PeerUnreachable, message))
     }
 
     async fn call_server(
@@ -196,6 +206,20 @@ impl fmt::Display for Registry {
 }
 
 impl Location {
+    /// What the user may have to change if the servers cannot be used.
+    fn settings(&self) -> &'static str {
+        match self.system {
+            System::Consul => {
+                "the address and CONSUL_HTTP_TOKEN. TLS needs consul+https://, and perhaps \
+                 CONSUL_CACERT and CONSUL_CLIENT_CERT"
+            }
+            System::Etcd => {
+                "the address and ETCDCTL_USER. TLS needs etcd+https://, and perhaps ETCDCTL_CACERT \
+                 and ETCDCTL_CERT"
+            }
+        }
+    }
+
     fn parse(url: &str) -> Option<Location> {
         let (scheme, rest) = url.split_once("://")?;
         let (hosts, key) = rest.split_once('/')?;

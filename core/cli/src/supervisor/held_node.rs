@@ -55,7 +55,8 @@ impl HeldNode {
     ) -> Result<Option<HeldNode>, Failure> {
         log_warnings()?;
         let mut variables = Variables::read()?;
-        let discovery = variables.discovery.parse(&mut variables.node, false)?;
+        let warn = |text: &str| print_error(format_args!("quorumlite: warning: {text}"));
+        let discovery = variables.discovery.parse(&mut variables.node, warn)?;
         let flags = &variables.node.flags;
         let has_peers = flags.join.is_some() || flags.peers.is_some() || discovery.is_some();
         let replication = Replication::prepare(args, &variables)?;
