@@ -183,6 +183,7 @@ async fn repeat(probe: Probe, limit: Duration, answers: watch::Sender<Answers>) 
 
 impl Answers {
     /// Why the application should get no requests, if it should not.
+    #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only --health asks"))]
     pub fn problem(&self) -> Option<String> {
         match (self.answered, &self.failure) {
             (None, None) => Some("starting".to_owned()),
