@@ -282,7 +282,8 @@ def test_a_command_that_runs_once_ends_with_the_instance(deployment: Deployment)
         try:
             assert job.stdout.readline() == "\n"
             deployment.move_to(deployment.standbys[0])
-            assert "no longer runs here" in job.communicate(timeout=HANG)[1]
+            # The reason depends on whether it first sees the request to move, or its result.
+            assert "(INSTANCE_REPLACED)" in job.communicate(timeout=HANG)[1]
         finally:
             job.kill()
 
