@@ -32,13 +32,16 @@ pub fn begin_load(node: &NativeNode) -> NativeUpload {
 }
 
 #[napi]
-pub fn load(node: &NativeNode, path: String, cancel: Cancel<'_>) -> Call<BackupSummary> {
+pub fn load(
+    node: &NativeNode,
+    path: String,
+    key: Option<String>,
+    cancel: Cancel<'_>,
+) -> Call<BackupSummary> {
     let node = node.node.clone();
     let path = absolute(path.into());
-    Call::abandoned(
-        cancel,
-        async move { node.load(path, LoadOptions::default()).await.map(Into::into) },
-    )
+    let options = LoadOptions { key, ..LoadOptions::default() };
+    Call::abandoned(cancel, async move { node.load(path, options).await.map(Into::into) })
 }
 
 /// A backup in progress.
@@ -93,9 +96,9 @@ impl NativeUpload {
 
     /// Loads the uploaded file.
     #[napi]
-    pub fn finish(&self, cancel: Cancel<'_>) -> Call<BackupSummary> {
+    pub fn finish(&self, key: Option<String>, cancel: Cancel<'_>) -> Call<BackupSummary> {
         let upload = self.upload.clone();
-        let options = LoadOptions::default();
+        let options = LoadOptions { key, ..LoadOptions::default() };
         Call::abandoned(cancel, async move { upload.finish(options).await.map(Into::into) })
     }
 

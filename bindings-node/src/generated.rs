@@ -231,6 +231,7 @@ pub struct Backups {
     pub only_if_changed: Option<bool>,
     pub timestamped: Option<bool>,
     pub compress: Option<bool>,
+    pub old_keys: Option<Vec<String>>,
 }
 
 impl TryFrom<Backups> for quorumlite::Backups {
@@ -262,6 +263,9 @@ impl TryFrom<Backups> for quorumlite::Backups {
         if let Some(v) = from.compress {
             out.compress = v;
         }
+        if let Some(v) = from.old_keys {
+            out.old_keys = v;
+        }
         Ok(out)
     }
 }
@@ -275,6 +279,7 @@ pub struct Restore {
     pub to_time: Option<f64>,
     pub cluster: Option<String>,
     pub or_empty: Option<bool>,
+    pub old_keys: Option<Vec<String>>,
 }
 
 impl TryFrom<Restore> for quorumlite::Restore {
@@ -299,6 +304,9 @@ impl TryFrom<Restore> for quorumlite::Restore {
         }
         if let Some(v) = from.or_empty {
             out.or_empty = v;
+        }
+        if let Some(v) = from.old_keys {
+            out.old_keys = v;
         }
         Ok(out)
     }
@@ -451,6 +459,7 @@ pub struct BackupOptions {
     pub vacuum: Option<bool>,
     pub compress: Option<bool>,
     pub after: Option<f64>,
+    pub key: Option<String>,
 }
 
 impl TryFrom<BackupOptions> for quorumlite::BackupOptions {
@@ -472,6 +481,9 @@ impl TryFrom<BackupOptions> for quorumlite::BackupOptions {
         }
         if let Some(v) = from.after {
             out.after = v as u64;
+        }
+        if let Some(v) = from.key {
+            out.key = Some(v);
         }
         Ok(out)
     }

@@ -161,6 +161,15 @@ pub fn members(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<Member>> {
 }
 
 #[napi]
+pub fn rotate_backup_key(node: &NativeNode, timeout: Option<f64>, cancel: Cancel<'_>) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(
+        cancel,
+        async move { node.rotate_backup_key(seconds("timeout", timeout)?).await },
+    )
+}
+
+#[napi]
 pub fn issue_token(
     node: &NativeNode,
     name: String,

@@ -50,6 +50,20 @@ test("loading a file replaces the database", async (t) => {
   await assert.rejects(node.load(path, { signal: AbortSignal.abort() }), { name: "AbortError" });
 });
 
+test("an encrypted backup loads only with its key", async (t) => {
+  const node = await standalone(t);
+  const key = "the key of this backup";
+  const path = join(directory(t), "backup");
+  await node.execute("CREATE TABLE t AS SELECT 'x' AS a");
+  await node.backup(path, { key });
+  await assert.rejects(node.load(path), { code: "CONFIG_LOAD", message: /is encrypted/ });
+  for (const source of [path, createReadStream(path)]) {
+    await node.execute("DROP TABLE t");
+    await node.load(source, { key });
+    assert.deepEqual(await node.query("SELECT a FROM t"), [{ a: "x" }]);
+  }
+});
+
 test("backup and load accept streams", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t AS SELECT zeroblob(1500000) AS a");

@@ -320,6 +320,12 @@ export function signalOption(v: unknown, call: string): AbortSignal | undefined 
   return signal(options(v, call, ["signal"]).signal);
 }
 
+/** The options of `load`. */
+export function loadOptions(v: unknown, call: string) {
+  const o = options(v, call, ["key", "signal"]);
+  return { key: optional(o.key, "key", text), signal: signal(o.signal) };
+}
+
 /** The options of a call that has only a timeout and a signal. */
 export function callOptions(v: unknown, call: string) {
   const o = options(v, call, ["timeoutMs", "signal"]);

@@ -63,6 +63,7 @@ function sinkOf(to: BackupTarget): Sink {
 export async function upload(
   node: NativeNode,
   from: AsyncIterable<Uint8Array>,
+  key: string | undefined,
   signal: AbortSignal | undefined,
 ): Promise<BackupSummary> {
   const received = native.beginLoad(node);
@@ -77,7 +78,7 @@ export async function upload(
   };
   try {
     await abortable(signal, receive());
-    return await call(signal, (cancel) => received.finish(cancel));
+    return await call(signal, (cancel) => received.finish(key, cancel));
   } finally {
     received.close();
   }

@@ -33,6 +33,7 @@ import type {
   Bindable,
   CallOptions,
   ExecuteResult,
+  LoadOptions,
   QueryOptions,
   Row,
   Rows,
@@ -471,7 +472,7 @@ export class Database extends DatabaseVerbs {
    * first.
    *
    * @throws {@link QuorumliteError}
-   * - `Config` if the file is unreadable or damaged (`CONFIG_LOAD`).
+   * - `Config` if the file is unreadable or damaged, or has another key (`CONFIG_LOAD`).
    * - Other kinds as for `execute`.
    * @example
    * ```ts
@@ -480,16 +481,16 @@ export class Database extends DatabaseVerbs {
    */
   async load(
     path: string | URL | AsyncIterable<Uint8Array>,
-    options?: SignalOptions,
+    options?: LoadOptions,
   ): Promise<BackupSummary> {
-    const signal = check.signalOption(options, "load");
+    const { key, signal } = check.loadOptions(options, "load");
     checkWrite(this.#native);
     let summary: BackupSummary;
     if (typeof path === "object" && path !== null && Symbol.asyncIterator in path) {
-      summary = await upload(this.#native, path, signal);
+      summary = await upload(this.#native, path, key, signal);
     } else {
       const file = check.path(path, "path");
-      summary = await call(signal, (cancel) => native.load(this.#native, file, cancel));
+      summary = await call(signal, (cancel) => native.load(this.#native, file, key, cancel));
     }
     for (const warning of summary.warnings) process.emitWarning(warning, "QuorumliteWarning");
     return summary;

@@ -146,6 +146,12 @@ export interface BackupOptions extends core.BackupOptions, SignalOptions {
   progress?: (progress: BackupProgress) => void;
 }
 
+/** Options of `load`. */
+export interface LoadOptions extends SignalOptions {
+  /** The key of an encrypted backup. With it, any other file is refused. */
+  key?: string;
+}
+
 /** A destination stream: a Node.js `Writable` or a web `WritableStream`. */
 export type BackupTarget =
   | {

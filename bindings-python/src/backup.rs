@@ -4,6 +4,7 @@ use pyo3::prelude::*;
 
 use quorumlite::{Backup, BackupStep, Cancel, LoadOptions, Upload};
 
+use crate::convert::{self, Any};
 use crate::generated::{BackupProgress, BackupSummary};
 use crate::local::ProcessLocal;
 use crate::operation::Operation;
@@ -49,9 +50,10 @@ impl NativeUpload {
     }
 
     /// Returns `dict[str, Any]`.
-    fn finish(&self, py: Python<'_>) -> PyResult<Operation> {
+    fn finish(&self, py: Python<'_>, key: Any<'_, '_>) -> PyResult<Operation> {
+        let key = convert::optional_text("key", key)?;
         let cancel = Cancel::new();
-        let options = LoadOptions { cancel: Some(cancel.clone()), ..LoadOptions::default() };
+        let options = LoadOptions { cancel: Some(cancel.clone()), key, ..LoadOptions::default() };
         let operation =
             self.0.finish(py, async move |upload| upload.finish(options).await.map(summary))?;
         Ok(operation.ending_with(move || cancel.cancel()))

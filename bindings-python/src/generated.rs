@@ -186,6 +186,9 @@ pub(crate) fn backups(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Backups> 
     if let Some(v) = options::get(from, "compress", convert::boolean).map(Some)? {
         out.compress = v;
     }
+    if let Some(v) = options::optional(from, "old_keys", convert::addresses)? {
+        out.old_keys = v;
+    }
     Ok(out)
 }
 
@@ -208,6 +211,9 @@ pub(crate) fn restore(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Restore> 
     }
     if let Some(v) = options::get(from, "or_empty", convert::boolean).map(Some)? {
         out.or_empty = v;
+    }
+    if let Some(v) = options::optional(from, "old_keys", convert::addresses)? {
+        out.old_keys = v;
     }
     Ok(out)
 }
@@ -342,6 +348,9 @@ pub(crate) fn backup_options(from: &Bound<'_, PyDict>) -> PyResult<quorumlite::B
             "vacuum" => out.vacuum = convert::boolean("vacuum", &v)?,
             "compress" => out.compress = convert::boolean("compress", &v)?,
             "after" => out.after = options::index("after", &v)?,
+            "key" => {
+                out.key = (!v.is_none()).then(|| convert::required_text("key", &v)).transpose()?
+            }
             name => return Err(options::unknown(name)),
         }
     }

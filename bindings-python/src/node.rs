@@ -320,11 +320,12 @@ impl NativeNode {
     }
 
     /// Returns `dict[str, Any]`.
-    fn load(&self, py: Python<'_>, path: Any<'_, '_>) -> PyResult<Operation> {
+    fn load(&self, py: Python<'_>, path: Any<'_, '_>, key: Any<'_, '_>) -> PyResult<Operation> {
         let (call, node) = self.begin(py)?;
         let path = absolute(convert::path("path", path)?);
+        let key = convert::optional_text("key", key)?;
         let cancel = Cancel::new();
-        let options = LoadOptions { cancel: Some(cancel.clone()), ..LoadOptions::default() };
+        let options = LoadOptions { cancel: Some(cancel.clone()), key, ..LoadOptions::default() };
         let work = async move { node.load(path, options).await.map(summary) };
         Ok(Operation::start_detached(py, &call, work)?.ending_with(move || cancel.cancel()))
     }

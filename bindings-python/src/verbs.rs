@@ -220,6 +220,20 @@ fn members(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
 
 /// Returns `Any`.
 #[pyfunction]
+fn rotate_backup_key(
+    py: Python<'_>,
+    node: &NativeNode,
+    timeout: Any<'_, '_>,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let timeout = convert::seconds("timeout", timeout)?;
+    Operation::start_detached(py, &call, async move {
+        node.rotate_backup_key(timeout).await.map(|()| Success::Done)
+    })
+}
+
+/// Returns `Any`.
+#[pyfunction]
 fn issue_token(
     py: Python<'_>,
     node: &NativeNode,
@@ -303,6 +317,7 @@ pub(crate) fn add_verbs(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(reset_clock, module)?)?;
     module.add_function(wrap_pyfunction!(content_hash, module)?)?;
     module.add_function(wrap_pyfunction!(members, module)?)?;
+    module.add_function(wrap_pyfunction!(rotate_backup_key, module)?)?;
     module.add_function(wrap_pyfunction!(issue_token, module)?)?;
     module.add_function(wrap_pyfunction!(revoke_token, module)?)?;
     module.add_function(wrap_pyfunction!(tokens, module)?)?;

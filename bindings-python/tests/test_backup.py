@@ -30,6 +30,19 @@ def test_a_backup_is_a_standard_sqlite_file(node: quorumlite.Node, tmp_path: Pat
         assert copy.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
 
 
+def test_an_encrypted_backup_loads_only_with_its_key(node: quorumlite.Node, tmp_path: Path) -> None:
+    key = "the key of this backup"
+    path = tmp_path / "backup"
+    node.execute("INSERT INTO t(v) VALUES ('a')")
+    node.backup(path, key=key)
+    with pytest.raises(quorumlite.ConfigError, match="is encrypted"):
+        node.load(path)
+    for source in path, io.BytesIO(path.read_bytes()):
+        node.execute("DELETE FROM t")
+        node.load(source, key=key)
+        assert node.query_value("SELECT v FROM t") == "a"
+
+
 def test_loading_changes_no_file_of_an_open_database(node: quorumlite.Node, tmp_path: Path) -> None:
     with contextlib.closing(sqlite3.connect(tmp_path / "plain.db")) as plain:
         plain.executescript("PRAGMA journal_mode = WAL; CREATE TABLE u AS SELECT 7")

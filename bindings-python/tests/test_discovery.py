@@ -309,6 +309,41 @@ def test_the_first_node_does_not_carry_on_alone_without_the_registry(site: Site,
     site.wait_for(1, "a majority has not joined yet")
 
 
+def make_standalone(site: Site, number: int) -> str:
+    """Give a machine a database of its own, and return its cluster ID."""
+    directory = site.folder / f"n{number}" / "app.db.quorumlite"
+    subprocess.run([*TOOL, "shell", str(directory), "CREATE TABLE t(v)"], check=True, timeout=HANG)
+    return str(site.status(number)["cluster_id"])
+
+
+def test_waiting_machines_join_an_existing_database(site: Site, key: str) -> None:
+    cluster_id = make_standalone(site, 1)
+    site.start(2, 3, discovery=key, bootstrap_expect=3)
+    site.wait_for(2, "2 of 3 nodes have started")
+    site.start(1, discovery=key, bootstrap_expect=3)
+    assert site.cluster_of(1, 2, 3) == cluster_id
+
+
+def test_an_existing_database_does_not_start_beside_another_cluster(site: Site, key: str) -> None:
+    make_standalone(site, 1)
+    options = {"discovery": key, "bootstrap_expect": 2}
+    site.start(2, **options)
+    site.wait_for(2, "1 of 2 nodes have started")
+    # The initial nodes become complete, but cannot form their cluster yet.
+    site.kill("n2")
+    site.start(3, **options)
+    eventually(lambda: len(read_key(site, key)["initial"]) == 2)
+    site.start(1, start_timeout=1, **options)
+    site.wait_for(1, "are forming a cluster without it")
+    assert site.processes["n1"].wait(HANG) == 3
+
+    site.start(2, **options)
+    site.cluster_of(2, 3)
+    site.start(1, **options)
+    assert site.processes["n1"].wait(HANG) == 2
+    assert " is ready at " not in site.output("n1")
+
+
 def test_a_machine_without_credentials_says_so(site: Site, key: str) -> None:
     site.variables = {}
     site.start(1, discovery=key.replace("apps", "other"), bootstrap_expect=3, start_timeout=1)

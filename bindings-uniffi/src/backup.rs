@@ -62,11 +62,13 @@ impl NativeNode {
     pub async fn load(
         &self,
         path: String,
+        key: Option<String>,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<BackupSummary>> {
         let node = self.node.clone();
         let path = absolute(path.into());
-        let work = async move { node.load(path, LoadOptions::default()).await.map(Into::into) };
+        let options = LoadOptions { key, ..LoadOptions::default() };
+        let work = async move { node.load(path, options).await.map(Into::into) };
         cancellation.run(cancellable(work)).await
     }
 
@@ -109,9 +111,14 @@ impl NativeUpload {
     }
 
     /// Loads the uploaded file. If cancelled in time, the database is unchanged.
-    pub async fn finish(&self, cancellation: Arc<Cancellation>) -> Result<Option<BackupSummary>> {
+    pub async fn finish(
+        &self,
+        key: Option<String>,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Option<BackupSummary>> {
         let upload = self.upload.clone();
-        let work = async move { upload.finish(LoadOptions::default()).await.map(Into::into) };
+        let options = LoadOptions { key, ..LoadOptions::default() };
+        let work = async move { upload.finish(options).await.map(Into::into) };
         cancellation.run(cancellable(work)).await
     }
 

@@ -360,6 +360,7 @@ pub struct Backups {
     pub only_if_changed: Option<bool>,
     pub timestamped: Option<bool>,
     pub compress: Option<bool>,
+    pub old_keys: Option<Vec<String>>,
 }
 
 impl TryFrom<Backups> for quorumlite::Backups {
@@ -391,6 +392,9 @@ impl TryFrom<Backups> for quorumlite::Backups {
         if let Some(v) = from.compress {
             out.compress = v;
         }
+        if let Some(v) = from.old_keys {
+            out.old_keys = v;
+        }
         Ok(out)
     }
 }
@@ -404,6 +408,7 @@ pub struct Restore {
     pub to_time: Option<f64>,
     pub cluster: Option<String>,
     pub or_empty: Option<bool>,
+    pub old_keys: Option<Vec<String>>,
 }
 
 impl TryFrom<Restore> for quorumlite::Restore {
@@ -428,6 +433,9 @@ impl TryFrom<Restore> for quorumlite::Restore {
         }
         if let Some(v) = from.or_empty {
             out.or_empty = v;
+        }
+        if let Some(v) = from.old_keys {
+            out.old_keys = v;
         }
         Ok(out)
     }
@@ -1022,6 +1030,8 @@ pub struct BackupOptions {
     pub compress: Option<bool>,
     #[uniffi(default = None)]
     pub after: Option<u64>,
+    #[uniffi(default = None)]
+    pub key: Option<String>,
 }
 
 impl From<BackupOptions> for quorumlite::BackupOptions {
@@ -1041,6 +1051,9 @@ impl From<BackupOptions> for quorumlite::BackupOptions {
         }
         if let Some(v) = from.after {
             out.after = v;
+        }
+        if let Some(v) = from.key {
+            out.key = Some(v);
         }
         out
     }

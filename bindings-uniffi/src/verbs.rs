@@ -120,6 +120,11 @@ impl NativeNode {
         .await
     }
 
+    pub async fn rotate_backup_key(&self, timeout: Option<f64>) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move { node.rotate_backup_key(seconds("timeout", timeout)?).await }).await
+    }
+
     pub async fn issue_token(
         &self,
         name: String,

@@ -541,7 +541,7 @@ pub mod admin_call {
 pub struct AdminCommand {
     #[prost(
         oneof = "admin_command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
     )]
     pub command: ::core::option::Option<admin_command::Command>,
 }
@@ -571,6 +571,8 @@ pub mod admin_command {
         DropDatabase(super::DropDatabase),
         #[prost(string, tag = "11")]
         SetToken(::prost::alloc::string::String),
+        #[prost(message, tag = "12")]
+        RotateBackupKey(super::Empty),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

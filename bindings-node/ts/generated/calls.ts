@@ -122,4 +122,9 @@ export interface BackupOptions {
   compress?: boolean | undefined;
   /** Waits until this log index is applied, for example that of a write made on another node. */
   after?: number | undefined;
+  /**
+   * Encrypts the backup with this key, a random string of at least 16 bytes. Only `load` and
+   * `restore` can read the result, and they need the same key.
+   */
+  key?: string | undefined;
 }

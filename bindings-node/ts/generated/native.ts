@@ -6,7 +6,7 @@ import type { Callback, NativeBackupStep, NativeCommit, NativeMigrationStep, Nat
 export interface Native {
   beginBackup(node: NativeNode, path: string | undefined, o: object): Outcome<NativeBackup>;
   beginLoad(node: NativeNode): NativeUpload;
-  load(node: NativeNode, path: string, cancel: Cancellation | undefined): Pending<BackupSummary>;
+  load(node: NativeNode, path: string, key: string | undefined, cancel: Cancellation | undefined): Pending<BackupSummary>;
   database(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<NativeNode>;
   withBigint(node: NativeNode): NativeNode;
   check(dir: string): Pending<CheckReport>;
@@ -51,6 +51,7 @@ export interface Native {
   resetClock(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
   contentHash(node: NativeNode, cancel: Cancellation | undefined): Pending<ContentHash>;
   members(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<Member>>;
+  rotateBackupKey(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
   issueToken(node: NativeNode, name: string, rights: string, expires: number | undefined, databases: Array<string> | undefined, cancel: Cancellation | undefined): Pending<string>;
   revokeToken(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
   tokens(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<TokenInfo>>;
@@ -67,7 +68,7 @@ export interface NativeBackup {
 
 export interface NativeUpload {
   write(chunk: Uint8Array, cancel: Cancellation | undefined): Pending<void>;
-  finish(cancel: Cancellation | undefined): Pending<BackupSummary>;
+  finish(key: string | undefined, cancel: Cancellation | undefined): Pending<BackupSummary>;
   close(): void;
 }
 

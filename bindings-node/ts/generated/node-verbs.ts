@@ -198,6 +198,23 @@ export class NodeVerbs extends Database {
   }
 
   /**
+   * Makes this node's `key` of the option `backups` the key of the cluster's automatic backups.
+   * First restart all members with that key, and with the previous one in `oldKeys`.
+   *
+   * It returns when the cluster has recorded the change. The leader then encrypts all uploads
+   * with the new key, and begins a full backup. Earlier backups still need the old key. See
+   * docs/guides/encryption.md.
+   *
+   * @throws {@link QuorumliteError} `Config` (`CONFIG_INVALID`) if this node has no key, or a
+   * member has another one or has not answered; `Unavailable` or `Timeout` without a quorum.
+   */
+  async rotateBackupKey(options?: types.CallOptions): Promise<void> {
+    const o = check.options(options, "rotateBackupKey", ['timeoutMs', 'signal']);
+    const given = [contextOf(this).native, check.duration(o.timeoutMs, "timeoutMs"), ] as const;
+    return call(check.signal(o.signal), (cancel) => native.rotateBackupKey(...given, cancel));
+  }
+
+  /**
    * Returns a value for the option `token`, with which one device can replicate `databases`,
    * and learns nothing about others. By default that is only the database that this node was
    * opened with. In a name, `*` stands for any text, and never matches `main`. The cluster

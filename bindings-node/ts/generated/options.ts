@@ -64,6 +64,7 @@ export const OPTIONS = {
     ["onlyIfChanged", "onlyIfChanged", "bool"],
     ["timestamped", "timestamped", "bool"],
     ["compress", "compress", "bool"],
+    ["oldKeys", "oldKeys", "addresses"],
   ],
   Restore: [
     ["url", "url", "url"],
@@ -73,6 +74,7 @@ export const OPTIONS = {
     ["toTime", "toTime", "time"],
     ["cluster", "cluster", "text"],
     ["orEmpty", "orEmpty", "bool"],
+    ["oldKeys", "oldKeys", "addresses"],
   ],
   ReadOptions: [
     ["consistency", "consistency", "enum"],
@@ -110,5 +112,6 @@ export const OPTIONS = {
     ["vacuum", "vacuum", "bool"],
     ["compress", "compress", "bool"],
     ["after", "after", "index"],
+    ["key", "key", "text"],
   ],
 } as const;

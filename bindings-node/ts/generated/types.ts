@@ -292,7 +292,10 @@ export interface Backups {
    * override the environment (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
    */
   options?: Readonly<Record<string, string>> | undefined;
-  /** The encryption key: a random string of at least 16 bytes. A restore needs the same key. */
+  /**
+   * The encryption key: a random string of at least 16 bytes. A restore needs the same key. A
+   * new key takes effect with `Node.rotateBackupKey`.
+   */
   key?: string | undefined;
   /**
    * The time between full backups: one hour by default, at most one day. Given in milliseconds.
@@ -314,6 +317,8 @@ export interface Backups {
   timestamped?: boolean | undefined;
   /** Compress with LZ4. True by default. */
   compress?: boolean | undefined;
+  /** The previous values of `key`. With them, backups continue until a new key takes effect. */
+  oldKeys?: readonly string[] | undefined;
 }
 
 /**
@@ -321,7 +326,10 @@ export interface Backups {
  * `docs/guides/backups.md`.
  */
 export interface Restore {
-  /** The same as `Backups.url`, or the path of a single full backup or of a SQLite file. */
+  /**
+   * The same as `Backups.url`, or the path of a single full backup, of a SQLite file, or of
+   * another file that `backup` has written.
+   */
   url: string | URL;
   /** The store options, as for `Backups.options`. */
   options?: Readonly<Record<string, string>> | undefined;
@@ -338,6 +346,8 @@ export interface Restore {
    * is an error.
    */
   orEmpty?: boolean | undefined;
+  /** Further keys to try, for the backups that were made before `key` took effect. */
+  oldKeys?: readonly string[] | undefined;
 }
 
 /** The state of a node and its cluster at one moment, as that node sees it. */
@@ -774,11 +784,14 @@ export interface BackupSummary {
 /** The progress of a backup. */
 export interface BackupProgress {
   /**
-   * `copy`, `vacuum`, `check`, `dump` or `compress`. The stages that are needed run in this
-   * order.
+   * `copy`, `vacuum`, `check`, `dump`, `compress` or `encrypt`. The stages that are needed run
+   * in this order.
    */
   stage: string;
-  /** Bytes processed in this stage. Only `copy` and `compress` report partial progress. */
+  /**
+   * Bytes processed in this stage. Only `copy`, `compress` and `encrypt` report partial
+   * progress.
+   */
   done: number;
   /** Bytes that this stage reads. */
   total: number;

@@ -633,6 +633,9 @@ class BackupOptions(TypedDict, total=False):
     after: int
     """Waits until this log index is applied, for example that of a write made on another
     node."""
+    key: str | None
+    """Encrypts the backup with this key, a random string of at least 16 bytes. Only ``load``
+    and ``restore`` can read the result, and they need the same key."""
 
 
 _KEYWORDS["Unpack[core.BackupOptions]"] = """
@@ -646,6 +649,8 @@ _KEYWORDS["Unpack[core.BackupOptions]"] = """
             ``Database.execute_script_file`` accept compressed files.
         after: Waits until this log index is applied, for example that of a write made on
             another node.
+        key: Encrypts the backup with this key, a random string of at least 16 bytes. Only
+            ``load`` and ``restore`` can read the result, and they need the same key.
 """
 
 
@@ -690,7 +695,7 @@ class Backups:
             ``secret_access_key``. They override the environment (``AWS_*``, ``GOOGLE_*``,
             ``AZURE_*``).
         key: The encryption key: a random string of at least 16 bytes. A restore needs the same
-            key.
+            key. A new key takes effect with ``Node.rotate_backup_key``.
         interval: The time between full backups: one hour by default, at most one day. Given in
             seconds.
         continuous: The time between uploads of the log: one second by default. Zero disables
@@ -701,6 +706,8 @@ class Backups:
         timestamped: Give each full backup its own name. True by default. If false, each
             overwrites the previous one and the log is not uploaded.
         compress: Compress with LZ4. True by default.
+        old_keys: The previous values of ``key``. With them, backups continue until a new key
+            takes effect.
     """
 
     def __init__(
@@ -715,6 +722,7 @@ class Backups:
         only_if_changed: bool = True,
         timestamped: bool = True,
         compress: bool = True,
+        old_keys: Sequence[str] | None = None,
     ) -> None:
         self.url = os.fspath(url)
         self.options = dict(options or {})
@@ -725,6 +733,7 @@ class Backups:
         self.only_if_changed = only_if_changed
         self.timestamped = timestamped
         self.compress = compress
+        self.old_keys = old_keys
 
 
 @final
@@ -733,8 +742,8 @@ class Restore:
     ``docs/guides/backups.md``.
 
     Args:
-        url: The same as ``Backups.url``, or the path of a single full backup or of a SQLite
-            file.
+        url: The same as ``Backups.url``, or the path of a single full backup, of a SQLite file,
+            or of another file that ``backup`` has written.
         options: The store options, as for ``Backups.options``.
         key: The key with which the backups were encrypted, if any.
         to_index: Restore up to this log index instead of the latest state.
@@ -743,6 +752,8 @@ class Restore:
         cluster: The ID of the cluster to restore, if the store holds several.
         or_empty: Start with an empty database if the store is reachable and has no backup. By
             default that is an error.
+        old_keys: Further keys to try, for the backups that were made before ``key`` took
+            effect.
     """
 
     def __init__(
@@ -755,6 +766,7 @@ class Restore:
         to_time: datetime | None = None,
         cluster: str | None = None,
         or_empty: bool = False,
+        old_keys: Sequence[str] | None = None,
     ) -> None:
         self.url = os.fspath(url)
         self.options = dict(options or {})
@@ -763,6 +775,7 @@ class Restore:
         self.to_time = to_time
         self.cluster = cluster
         self.or_empty = or_empty
+        self.old_keys = old_keys
 
 
 class Status(Record, Ready):
@@ -1340,10 +1353,11 @@ class BackupProgress(Record):
     """The progress of a backup."""
 
     stage: str
-    """``copy``, ``vacuum``, ``check``, ``dump`` or ``compress``. The stages that are needed run
-    in this order."""
+    """``copy``, ``vacuum``, ``check``, ``dump``, ``compress`` or ``encrypt``. The stages that
+    are needed run in this order."""
     done: int
-    """Bytes processed in this stage. Only ``copy`` and ``compress`` report partial progress."""
+    """Bytes processed in this stage. Only ``copy``, ``compress`` and ``encrypt`` report partial
+    progress."""
     total: int
     """Bytes that this stage reads."""
 

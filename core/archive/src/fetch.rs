@@ -15,6 +15,7 @@ use quorumlite_base::host::files;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::catalog::{Catalog, Goal, Object, StoredBackup};
+use crate::encrypted_file;
 use crate::format::{Damage, Header, MAGIC, MAX_HEADER};
 use crate::io::{PART, run_blocking};
 use crate::marker::{Marker, Reason, related_id};
@@ -47,7 +48,7 @@ pub struct Restored {
 pub enum Source {
     /// A backup archive.
     Backups(Box<Archive>, Catalog),
-    /// Any other file, assumed to be an SQLite database.
+    /// Any other file, assumed to be an SQLite database. It may be compressed and encrypted.
     File(PathBuf),
     /// An empty store, with `or_empty` set.
     Nothing,
@@ -56,10 +57,11 @@ pub enum Source {
 impl Source {
     /// Inspects the URL.
     pub async fn find(restore: &Restore) -> Result<Source> {
-        let Restore { url, options, key, .. } = restore;
+        let Restore { url, options, .. } = restore;
+        let keys = restore.keys()?;
         let path = Path::new(url);
         if !is_path(url) || !path.is_file() {
-            let mut archive = Archive::open(url, options, key.as_deref()).await?;
+            let mut archive = Archive::open(url, options, keys).await?;
             let catalog = archive.search(restore.cluster.as_deref()).await?;
             return match (catalog.is_empty(), restore.or_empty) {
                 (false, _) => Ok(Source::Backups(archive.into(), catalog)),
@@ -76,7 +78,8 @@ impl Source {
             Ok(file.metadata()?.len())
         });
         let bytes = read.map_err(|e| not_restored(format_args!("{url} cannot be read: {e}")))?;
-        if !head.starts_with(MAGIC) {
+        let is_single_file = |header: Header<'_>| header.has_name(encrypted_file::NAME);
+        if !head.starts_with(MAGIC) || Header::parse(&head, url).is_ok_and(is_single_file) {
             if restore.goal() != Goal::Latest {
                 return Err(not_restored(
                     "an SQLite file has no history: omit to_index and to_time",
@@ -89,7 +92,7 @@ impl Source {
         else {
             return Err(not_restored(format_args!("{url} is not a full backup")));
         };
-        let archive = Archive::open(&format!("{folder}/"), options, key.as_deref()).await?;
+        let archive = Archive::open(&format!("{folder}/"), options, keys).await?;
         let object = Object { name, key: file.to_owned(), bytes };
         Ok(Source::Backups(archive.into(), Catalog::new(vec![object], Vec::new())))
     }
@@ -182,7 +185,7 @@ fn plan_around(
     let last = plan.last()?;
     catalog.objects.retain(|object| object != damaged);
     let other = catalog.plan(goal).ok()?;
-    let is_unfinished = goal == Goal::Latest && damaged == last && damage.is_truncated;
+    let is_unfinished = goal == Goal::Latest && damaged == last && damage.is_truncated();
     let is_usable = is_unfinished || other.last()?.name.to == last.name.to;
     is_usable.then(|| other.into_iter().cloned().collect())
 }
@@ -198,7 +201,7 @@ async fn download(
     let keys: Vec<String> = plan.iter().map(|object| object.key.clone()).collect();
     let (sender, parts) = mpsc::channel(1);
     let (done, outcome) = oneshot::channel();
-    let replay = Replay { parts, secret: archive.secret.clone(), goal, cancel: cancel.clone() };
+    let replay = Replay { parts, keys: archive.keys.clone(), goal, cancel: cancel.clone() };
     let dir = dir.to_owned();
 
     let work = move || drop(done.send(replay.run(&plan, &dir)));

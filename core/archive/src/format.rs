@@ -18,6 +18,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::digest::{Context, Digest, SHA256, digest};
 use sha2::Sha256;
 
+use crate::keys::Keys;
 use crate::name::Name;
 use quorumlite_base::random::random_id;
 
@@ -54,13 +55,29 @@ impl Header<'_> {
         }
     }
 
+    /// Its name, if it is a base or a segment.
     pub(crate) fn name(&self) -> Option<Name> {
         Name::parse(std::str::from_utf8(&self.0[FIXED..]).ok()?)
     }
 
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        &self.0[FIXED..] == name.as_bytes()
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.0[9] != 0
+    }
+
+    /// The one of `keys` with which the object at `key` was written, and its cipher. `None` if neither
+    /// has a key.
+    ///
     /// # Errors
-    /// `CONFIG_INVALID` if it was not written with `secret`; `FORMAT_TOO_OLD`.
-    pub(crate) fn frames(&self, secret: Option<&str>, key: &str) -> Result<Frames> {
+    /// `CONFIG_INVALID` if none fits; `FORMAT_TOO_OLD`.
+    pub(crate) fn find_key<'k>(
+        &self,
+        keys: &'k Keys,
+        key: &str,
+    ) -> Result<Option<(&'k str, LessSafeKey)>> {
         if self.0[8] < VERSION {
             let message = format!(
                 "{key} was written by Quorumlite 0.2, whose archives this version cannot read. \
@@ -69,16 +86,19 @@ impl Header<'_> {
             );
             return Err(Error::new(ErrorCode::FormatTooOld, message));
         }
-        let derived = secret.map(|secret| derive(secret, &self.0[10..42])).transpose()?;
-        let reason = match (derived, self.0[9] != 0) {
-            (None, false) => return Ok(Frames::new(self.0, None)),
-            (Some((cipher, check)), true) if check == self.0[42..50] => {
-                return Ok(Frames::new(self.0, Some(cipher)));
+        for secret in keys.all().flatten().filter(|_| self.is_encrypted()) {
+            let (cipher, check) = derive(secret, &self.0[10..42])?;
+            if check == self.0[42..50] {
+                return Ok(Some((secret, cipher)));
             }
+        }
+        let reason = match (keys.newest(), self.is_encrypted()) {
+            (None, false) => return Ok(None),
             (Some(_), true) => {
-                "was encrypted with another key: pass the key that the backup was made with"
+                "was encrypted with another key: pass the key that the backup was made with. A \
+                 restore takes further keys in old_keys"
             }
-            (None, true) => "is encrypted: pass its key",
+            (None, true) => "is encrypted: pass its key to load or restore",
             // Anyone with write access to the store could have forged it.
             (Some(_), false) => "is not encrypted: leave the key out, if that is expected",
         };
@@ -132,10 +152,9 @@ pub(crate) struct Encoder {
 }
 
 impl Encoder {
-    pub(crate) fn new(name: &Name, secret: Option<&str>, compress: bool) -> Result<Encoder> {
+    pub(crate) fn new(name: &str, secret: Option<&str>, compress: bool) -> Result<Encoder> {
         let salt = [random_id()?, random_id()?].concat();
         let (cipher, check) = secret.map(|secret| derive(secret, &salt)).transpose()?.unzip();
-        let name = name.to_string();
         let made = [
             &MAGIC[..],
             &[VERSION, cipher.is_some().into()],
@@ -183,16 +202,12 @@ pub(crate) struct Decoder {
 
 impl Decoder {
     /// A decoder for the object at `key`, whose header must match `name`.
-    pub(crate) fn new(
-        header: &Header<'_>,
-        name: &Name,
-        key: &str,
-        secret: Option<&str>,
-    ) -> Result<Decoder> {
-        if header.name().as_ref() != Some(name) {
+    pub(crate) fn new(header: &Header<'_>, name: &str, key: &str, keys: &Keys) -> Result<Decoder> {
+        if !header.has_name(name) {
             return Err(damaged(key, "it was written under another name"));
         }
-        let frames = header.frames(secret, key)?;
+        let cipher = header.find_key(keys, key)?.map(|(_, cipher)| cipher);
+        let frames = Frames::new(header.0, cipher);
         let skip = header.0.len();
         Ok(Decoder { frames, key: key.to_owned(), skip, waiting: Vec::new(), has_ended: false })
     }
@@ -249,7 +264,13 @@ impl Decoder {
 #[derive(Debug)]
 pub(crate) struct Damage {
     pub key: String,
-    pub is_truncated: bool,
+    pub reason: String,
+}
+
+impl Damage {
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.reason == TRUNCATED
+    }
 }
 
 impl std::fmt::Display for Damage {
@@ -261,7 +282,7 @@ impl std::fmt::Display for Damage {
 impl std::error::Error for Damage {}
 
 pub(crate) fn damaged(key: &str, reason: &str) -> Error {
-    let damage = Damage { key: key.to_owned(), is_truncated: reason == TRUNCATED };
+    let damage = Damage { key: key.to_owned(), reason: reason.to_owned() };
     let message = format!(
         "{damage}: {reason}. Restore to an index before it; or, if it is a full backup, delete it \
          from the store"
@@ -279,7 +300,9 @@ mod tests {
     use super::*;
 
     fn open(bytes: &[u8], name: &Name, secret: Option<&str>) -> Result<Vec<u8>> {
-        let mut decoder = Decoder::new(&Header::parse(bytes, "it")?, name, "it", secret)?;
+        let keys = Keys::new(secret, &[])?;
+        let mut decoder =
+            Decoder::new(&Header::parse(bytes, "it")?, &name.to_string(), "it", &keys)?;
         let mut plain = Vec::new();
         for part in bytes.chunks(7) {
             decoder.take(part, |some| {
@@ -295,7 +318,7 @@ mod tests {
         let kind = Kind::Base { made: 1 };
         let name = Name { cluster: "0".repeat(32), epoch: 1, kind, to: Point::default() };
         for secret in [None, Some("a key of sixteen bytes")] {
-            let mut encoder = Encoder::new(&name, secret, true).expect("a header");
+            let mut encoder = Encoder::new(&name.to_string(), secret, true).expect("a header");
             let header = encoder.made.len();
             for (plain, is_last) in [(&b"one"[..], false), (b"two", false), (&[7; 99], true)] {
                 encoder.frame(plain, is_last).expect("a frame");

@@ -20,6 +20,7 @@
 mod catalog;
 #[cfg(test)]
 mod catalog_tests;
+pub mod encrypted_file;
 mod fetch;
 #[cfg(feature = "object-store")]
 mod folder;
@@ -27,6 +28,7 @@ mod format;
 #[cfg(feature = "object-store")]
 mod http;
 mod io;
+mod keys;
 mod marker;
 mod name;
 mod options;
@@ -42,7 +44,8 @@ mod upload;
 pub use catalog::{Catalog, StoredBackup};
 pub use fetch::fetch;
 pub use fetch::{Restored, Source};
+pub use keys::{Keys, fingerprint};
 pub use marker::{Marker, Reason, related_id};
 pub use name::{Kind, Name, Point, microseconds};
 pub use options::{Backups, Restore};
-pub use upload::Archive;
+pub use upload::{Archive, StoredKey};

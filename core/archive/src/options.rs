@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host;
 
-/// A key is not stretched: it must be too long to guess.
-const MIN_KEY_BYTES: usize = 16;
+use crate::keys::Keys;
+
 /// The bounds of both intervals.
 const SHORTEST: Duration = Duration::from_millis(10);
 const LONGEST: Duration = Duration::from_secs(86_400);
@@ -23,7 +23,8 @@ pub struct Backups {
     /// Store options, such as `endpoint`, `region`, `access_key_id` and `secret_access_key`. They
     /// override the environment (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
     pub options: BTreeMap<String, String>,
-    /// The encryption key: a random string of at least 16 bytes. A restore needs the same key.
+    /// The encryption key: a random string of at least 16 bytes. A restore needs the same key. A
+    /// new key takes effect with `Node::rotate_backup_key`.
     pub key: Option<String>,
     /// The time between full backups: one hour by default, at most one day.
     pub interval: Duration,
@@ -38,6 +39,8 @@ pub struct Backups {
     pub timestamped: bool,
     /// Compress with LZ4. True by default.
     pub compress: bool,
+    /// The previous values of `key`. With them, backups continue until a new key takes effect.
+    pub old_keys: Vec<String>,
 }
 
 impl Backups {
@@ -53,7 +56,13 @@ impl Backups {
             only_if_changed: true,
             timestamped: true,
             compress: true,
+            old_keys: Vec::new(),
         }
+    }
+
+    #[doc(hidden)]
+    pub fn keys(&self) -> Result<Keys> {
+        Keys::new(self.key.as_deref(), &self.old_keys)
     }
 
     /// Whether the log is uploaded.
@@ -68,7 +77,8 @@ impl Backups {
     /// Validates the options for the node in `dir`.
     #[doc(hidden)]
     pub fn validate(&self, dir: &Path) -> Result<()> {
-        check_location(&self.url, self.key.as_deref())?;
+        check_url(&self.url)?;
+        self.keys()?;
         // On Windows the drive letter follows the third slash.
         let scheme = if cfg!(windows) { "file:///" } else { "file://" };
         let folder = Path::new(self.url.strip_prefix(scheme).unwrap_or(&self.url));
@@ -99,7 +109,8 @@ impl Backups {
 /// `Config::restore` and `docs/guides/backups.md`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Restore {
-    /// The same as [`Backups::url`], or the path of a single full backup or of a SQLite file.
+    /// The same as [`Backups::url`], or the path of a single full backup, of a SQLite file, or of
+    /// another file that `backup` has written.
     pub url: String,
     /// The store options, as for [`Backups::options`].
     pub options: BTreeMap<String, String>,
@@ -114,6 +125,8 @@ pub struct Restore {
     /// Start with an empty database if the store is reachable and has no backup. By default that is
     /// an error.
     pub or_empty: bool,
+    /// Further keys to try, for the backups that were made before `key` took effect.
+    pub old_keys: Vec<String>,
 }
 
 impl Restore {
@@ -127,7 +140,13 @@ impl Restore {
             to_time: None,
             cluster: None,
             or_empty: false,
+            old_keys: Vec::new(),
         }
+    }
+
+    #[doc(hidden)]
+    pub fn keys(&self) -> Result<Keys> {
+        Keys::new(self.key.as_deref(), &self.old_keys)
     }
 
     pub fn anchored(self) -> Restore {
@@ -136,7 +155,8 @@ impl Restore {
 
     #[doc(hidden)]
     pub fn validate(&self) -> Result<()> {
-        check_location(&self.url, self.key.as_deref())?;
+        check_url(&self.url)?;
+        self.keys()?;
         if self.to_index.is_some() && self.to_time.is_some() {
             return Err(not_restored("to_index and to_time cannot be combined: set only one"));
         }
@@ -171,18 +191,12 @@ fn may_have_secret(url: &str) -> bool {
     rest.contains(['?', '#']) || rest.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'))
 }
 
-fn check_location(url: &str, key: Option<&str>) -> Result<()> {
+fn check_url(url: &str) -> Result<()> {
     if url.is_empty() || may_have_secret(url) || is_mistyped(url) {
         return Err(Error::invalid(
             "the backup url must look like \"s3://bucket/prefix\", or be a folder path without ~; \
              put credentials in options or the environment",
         ));
-    }
-    if key.is_some_and(|key| key.len() < MIN_KEY_BYTES) {
-        return Err(Error::invalid(format!(
-            "the backup key must be a random string of at least {MIN_KEY_BYTES} bytes, such as \
-             `openssl rand -hex 32` prints"
-        )));
     }
     Ok(())
 }

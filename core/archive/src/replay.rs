@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 
 use crate::catalog::{Goal, Object};
 use crate::format::{Decoder, Header, damaged};
+use crate::keys::Keys;
 use crate::name::Point;
 use crate::proto::Segment;
 
@@ -27,7 +28,7 @@ const BATCH_BYTES: usize = 32 << 20;
 pub(crate) struct Replay {
     /// The parts of all objects, in order. An empty part ends each object.
     pub parts: mpsc::Receiver<Bytes>,
-    pub secret: Option<String>,
+    pub keys: Keys,
     pub goal: Goal,
     pub cancel: Cancel,
 }
@@ -128,7 +129,7 @@ impl Replay {
         let mut next = || self.parts.blocking_recv().ok_or_else(Error::closed);
         let mut part = next()?;
         let mut decoder =
-            Decoder::new(&Header::parse(&part, key)?, name, key, self.secret.as_deref())?;
+            Decoder::new(&Header::parse(&part, key)?, &name.to_string(), key, &self.keys)?;
         while !part.is_empty() {
             decoder.take(&part, &mut each)?;
             part = next()?;

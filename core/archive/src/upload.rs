@@ -20,6 +20,7 @@ use quorumlite_base::sync::Mutex;
 use crate::catalog::{Catalog, Object};
 use crate::format::{Decoder, Encoder, FRAME, Header, MAX_HEADER};
 use crate::io::{PART, run_blocking};
+use crate::keys::Keys;
 use crate::marker::{Marker, are_related};
 use crate::name::{LATEST, Name, is_cluster};
 use crate::options::Backups;
@@ -31,10 +32,21 @@ const MAX_PARTS: usize = 9000;
 /// The timeout for aborting a multipart upload.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A store and its encryption key.
+/// How an object is encrypted.
+#[derive(Clone, PartialEq, Eq)]
+pub enum StoredKey {
+    /// With this one of the archive's keys. `None` if neither has a key.
+    Known(Option<String>),
+    /// With a key that the archive lacks.
+    Unknown,
+    /// Not at all, although the archive has keys.
+    Unencrypted,
+}
+
+/// A store, and the keys with which it is read. Uploads use the key of their options.
 pub struct Archive {
     pub(crate) store: Store,
-    pub(crate) secret: Option<String>,
+    pub keys: Keys,
     /// The sizes of the objects that this process has written or verified.
     sizes: Mutex<HashMap<Name, u64>>,
 }
@@ -47,12 +59,12 @@ impl Archive {
     pub async fn open(
         url: &str,
         options: &BTreeMap<String, String>,
-        secret: Option<&str>,
+        keys: Keys,
     ) -> Result<Archive> {
         let url = url.to_owned();
         let options = options.clone();
         let store = run_blocking(move || Store::open(&url, &options)).await?;
-        Ok(Archive { store, secret: secret.map(str::to_owned), sizes: Mutex::default() })
+        Ok(Archive { store, keys, sizes: Mutex::default() })
     }
 
     /// The objects of one timeline.
@@ -109,23 +121,23 @@ impl Archive {
         self.store.read(key, false).next(MAX_HEADER as usize).await
     }
 
-    /// Whether `object` has this node's key and format, so that new segments can follow it.
-    pub async fn is_compatible(&self, object: &Object) -> Result<bool> {
+    /// The key of `object`. `None` if this version cannot read its header.
+    pub async fn key_of(&self, object: &Object) -> Result<Option<StoredKey>> {
         let head = self.head(&object.key).await?;
-        Ok(Header::parse(&head, &object.key)
-            .is_ok_and(|header| header.frames(self.secret.as_deref(), &object.key).is_ok()))
+        let Ok(header) = Header::parse(&head, &object.key) else { return Ok(None) };
+        Ok(match header.find_key(&self.keys, &object.key) {
+            Ok(found) => Some(StoredKey::Known(found.map(|(key, _)| key.to_owned()))),
+            Err(error) if error.code() != ErrorCode::ConfigInvalid => None,
+            Err(_) if header.is_encrypted() => Some(StoredKey::Unknown),
+            Err(_) => Some(StoredKey::Unencrypted),
+        })
     }
 
-    /// Whether the newest base of `catalog` has this node's key, or both have none. `None` if no
-    /// base has a header that this version can read.
-    pub async fn has_key_of(&self, catalog: &Catalog) -> Result<Option<bool>> {
+    /// The key of the newest base of `catalog` that has a header which this version can read.
+    pub async fn newest_key(&self, catalog: &Catalog) -> Result<Option<StoredKey>> {
         for base in catalog.bases().rev() {
-            let head = self.head(&base.key).await?;
-            let header = Header::parse(&head, &base.key);
-            match header.and_then(|header| header.frames(self.secret.as_deref(), &base.key)) {
-                Ok(_) => return Ok(Some(true)),
-                Err(error) if error.code() == ErrorCode::ConfigInvalid => return Ok(Some(false)),
-                Err(_) => {}
+            if let Some(key) = self.key_of(base).await? {
+                return Ok(Some(key));
             }
         }
         Ok(None)
@@ -155,7 +167,7 @@ impl Archive {
         let mut download = self.store.read(key, false);
         let mut part = download.next(PART).await?;
         let mut decoder =
-            Decoder::new(&Header::parse(&part, key)?, name, key, self.secret.as_deref())?;
+            Decoder::new(&Header::parse(&part, key)?, &name.to_string(), key, &self.keys)?;
         while !part.is_empty() {
             decoder =
                 run_blocking(move || decoder.take(&part, |_| Ok(())).map(|()| decoder)).await?;
@@ -176,7 +188,8 @@ impl Archive {
         entries: Vec<ArchivedEntry>,
         options: &Backups,
     ) -> Result<()> {
-        let mut encoder = Encoder::new(name, self.secret.as_deref(), options.compress)?;
+        let mut encoder =
+            Encoder::new(&name.to_string(), options.key.as_deref(), options.compress)?;
         let sealed = run_blocking(move || {
             let plain = Segment { entries }.encode_to_vec();
             let mut frames = plain.chunks(FRAME).peekable();
@@ -235,7 +248,7 @@ impl Archive {
         cancel: &Cancel,
         may_appear: impl Future<Output = Result<()>>,
     ) -> Result<u64> {
-        let encoder = Encoder::new(name, self.secret.as_deref(), options.compress)?;
+        let encoder = Encoder::new(&name.to_string(), options.key.as_deref(), options.compress)?;
         let (mut reader, mut part) = PartReader::open(file, encoder)?.next().await?;
         let mut bytes = part.len() as u64;
         if reader.is_done() {

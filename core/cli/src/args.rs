@@ -127,6 +127,10 @@ pub struct BackupArgs {
     /// Compress with gzip. `load` accepts compressed files.
     #[arg(long)]
     pub compress: bool,
+    /// Encrypt with the key in --backup-key-file or QUORUMLITE_BACKUP_KEY. `load` and `restore` find
+    /// it there too.
+    #[arg(long)]
+    pub encrypt: bool,
     /// Wait until the node has applied this log index.
     #[arg(long, value_name = "INDEX", default_value_t = 0, hide_default_value = true)]
     pub after: u64,
@@ -143,7 +147,7 @@ pub struct BackupArgs {
 pub struct LoadArgs {
     /// The data directory. Without --replace, it is created if it is missing.
     pub dir: PathBuf,
-    /// The SQLite file or SQL script, optionally gzipped; `-` for standard input.
+    /// The SQLite file or SQL script, optionally gzipped or encrypted; `-` for standard input.
     pub file: PathBuf,
     /// Replace the existing content with the SQLite file or dump.
     #[arg(long)]

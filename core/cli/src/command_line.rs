@@ -168,6 +168,12 @@ Examples:
     /// Nothing is written to the store. The folder is in TMPDIR and needs space for the database.
     #[command(after_help = "Example:\n  quorumlite verify s3://bucket/app")]
     Verify(crate::restore::VerifyArgs),
+    /// Make the new key of the members the key of the automatic backups.
+    ///
+    /// First restart all members with that key, and with the previous one in
+    /// QUORUMLITE_BACKUP_OLD_KEYS. See docs/guides/encryption.md.
+    #[command(after_help = "Example:\n  quorumlite rotate-backup-key data/n1")]
+    RotateBackupKey(NodeArgs),
     /// Print changes as they are committed, one JSON object per line.
     ///
     /// Without --feed, this creates a temporary feed and drops it on exit. See

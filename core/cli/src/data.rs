@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorumlite::driver::AutoDecompress;
+use quorumlite::driver::{AutoDecompress, has_backup_header};
 use quorumlite::pages::{Places, copies_folder, resolve};
 use quorumlite::{
     BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, Database, ErrorCode,
@@ -18,6 +18,7 @@ use crate::args::{BackupArgs, LoadArgs, NodeArgs};
 use crate::connect::NodeConnection;
 use crate::database::DatabaseArg;
 use crate::failure::{Failure, print_error, print_warning};
+use crate::node_options::NodeOptions;
 use crate::output::{Output, print_result};
 use crate::run::require_database;
 
@@ -34,8 +35,10 @@ type Content = Box<dyn Read + Send>;
 pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     require_database(&args.dir)?;
     let BackupArgs { overwrite, vacuum, format, compress, after, ref file, .. } = args;
+    let key =
+        args.encrypt.then(|| required_key(&args.node, "--encrypt needs a key")).transpose()?;
     let options =
-        BackupOptions { overwrite, vacuum, format, compress, after, ..Default::default() };
+        BackupOptions { overwrite, vacuum, format, compress, after, key, ..Default::default() };
     let mut last_report = ("", Instant::now());
     let mut progress = |BackupProgress { stage, done, total }| {
         if args.progress
@@ -71,6 +74,12 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
         Some(_) => report(file, made, json, io::stdout()),
         None => report(file, made, json, io::stderr()),
     }
+}
+
+/// The key from the options or the environment. `reason` says why there must be one.
+fn required_key(node: &NodeOptions, reason: &str) -> Result<String, Failure> {
+    let advice = "set QUORUMLITE_BACKUP_KEY, or pass --backup-key-file";
+    node.stores.key()?.ok_or_else(|| Failure::usage(format!("{reason}: {advice}")))
 }
 
 /// Writes on a thread that Ctrl-C can abandon, since the reader may have stalled.
@@ -170,11 +179,16 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
         require_database(&args.dir)?;
     }
     // Open the file first, because opening the node creates a directory.
-    let (is_database, content) = open_content(&args.file)?;
+    let (head, content) = open_content(&args.file)?;
+    if has_backup_header(&head) {
+        let key = required_key(&args.node, &format!("{} is encrypted", args.file.display()))?;
+        return load_database(args, Some(content), Some(key), json);
+    }
+    let is_database = head == DATABASE;
     if is_database || args.replace {
         // A pipe cannot be read again. Text is streamed too, because an empty stream is refused.
         let is_file = is_database && args.file != Path::new(STANDARD) && args.file.is_file();
-        return load_database(args, (!is_file).then_some(content), json);
+        return load_database(args, (!is_file).then_some(content), None, json);
     }
     let connection = NodeConnection::new(&args.dir, &args.node)?;
     let done = connection.once(async |node| {
@@ -196,7 +210,12 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
 
 /// Loads a database from `stream` or else the file. Replacing existing content requires
 /// `--replace`.
-fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Result<(), Failure> {
+fn load_database(
+    mut args: LoadArgs,
+    stream: Option<Content>,
+    key: Option<String>,
+    json: bool,
+) -> Result<(), Failure> {
     if args.node.stores.restores() {
         return Err(Failure::usage(
             "loading a database would replace what --restore has restored: leave out --restore",
@@ -230,18 +249,23 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
     if !replace && !is_new {
         let file = file.display();
         let dir = dir.display();
-        let message = format!(
+        let mut message = format!(
             "{file} is a database: loading it replaces all data in {dir} and its cluster. Pass \
-             --replace if that is intended; `sqlite3 {file} .dump | quorumlite load {dir} -` adds \
-             to the existing data"
+             --replace if that is intended"
         );
+        if key.is_none() {
+            message += &format!(
+                "; `sqlite3 {file} .dump | quorumlite load {dir} -` adds to the existing data"
+            );
+        }
         return Err(Failure::usage(message));
     }
     let done = NodeConnection::new(dir, node)?.once(async |node| {
         let node = open_for_load(node, &args, json).await?;
+        let options = LoadOptions { key, ..LoadOptions::default() };
         Ok(match stream {
-            Some(stream) => node.load_from(stream, LoadOptions::default()).await?,
-            None => node.load(file, LoadOptions::default()).await?,
+            Some(stream) => node.load_from(stream, options).await?,
+            None => node.load(file, options).await?,
         })
     })?;
     print_load_warnings(Ok(done.warnings.clone()), json);
@@ -280,8 +304,8 @@ pub fn print_load_warnings(warnings: quorumlite::Result<Vec<String>>, json: bool
     }
 }
 
-/// Returns whether the file is a database, and its decompressed content.
-fn open_content(file: &Path) -> Result<(bool, Content), Failure> {
+/// Returns the first bytes of the decompressed content, and all of it.
+fn open_content(file: &Path) -> Result<(Vec<u8>, Content), Failure> {
     let unreadable =
         |e: io::Error| Failure::usage(format!("{} cannot be read: {e}", file.display()));
     let opened: Content = if file == Path::new(STANDARD) {
@@ -292,5 +316,5 @@ fn open_content(file: &Path) -> Result<(bool, Content), Failure> {
     let mut content = AutoDecompress::new(opened);
     let mut head = Vec::new();
     (&mut content).take(DATABASE.len() as u64).read_to_end(&mut head).map_err(unreadable)?;
-    Ok((head == DATABASE, Box::new(Cursor::new(head).chain(content))))
+    Ok((head.clone(), Box::new(Cursor::new(head).chain(content))))
 }

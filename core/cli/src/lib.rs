@@ -116,6 +116,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Recover { dir, yes } => recover::recover(&dir, yes, json),
         Command::Remove { member, force } => membership::remove(member, force, json),
         Command::Promote(member) => membership::promote(member, json),
+        Command::RotateBackupKey(args) => restore::rotate_key(args, json),
         Command::Transfer(transfer) => membership::transfer(transfer, json),
         Command::Bench(bench) => bench::bench(bench, json),
         Command::Completions { shell } => manual::completions(shell, json),

@@ -54,7 +54,12 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     line("leader", status.leader_id.as_deref().unwrap_or("none"))?;
     if status.members.iter().any(|member| member.application.is_some()) {
         let is_active = |member: &&Member| member.application.as_deref() == Some("active");
-        let active: Vec<_> = status.members.iter().filter(is_active).map(|m| &*m.node_id).collect();
+        // Without a majority, nobody can take the lock from a machine that has failed.
+        let describe = |member: &Member| match member.reachable {
+            Some(false) => format!("{}, which does not respond", member.node_id),
+            _ => member.node_id.clone(),
+        };
+        let active: Vec<_> = status.members.iter().filter(is_active).map(describe).collect();
         line("active", &if active.is_empty() { "none".to_owned() } else { active.join(", ") })?;
     }
     line("serves", status.not_serving.as_deref().map_or("yes", |_| "no"))?;

@@ -1,4 +1,4 @@
-//! `quorumlite restore` and `quorumlite verify`.
+//! The commands for automatic backups: `restore`, `verify` and `rotate-backup-key`.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -11,6 +11,7 @@ use quorumlite::pages::{Places, resolve};
 use quorumlite::{Config, Error, ErrorCode, Node, Restore, Restored, StoredBackup};
 use serde_json::json;
 
+use crate::args::NodeArgs;
 use crate::check::write_report;
 use crate::connect::NodeConnection;
 use crate::failure::{DAMAGED, Failure, print_warning};
@@ -54,6 +55,15 @@ pub struct VerifyArgs {
     stores: StoreOptions,
 }
 
+/// Records the node's backup key as that of its cluster.
+pub fn rotate_key(args: NodeArgs, json: bool) -> Result<(), Failure> {
+    let rotate = async |node: &Node| Ok(node.rotate_backup_key(None).await?);
+    NodeConnection::existing(&args.dir, &args.node)?.once(rotate)?;
+    let text =
+        "the backups now use the new key. Keep the old one until the older backups have expired";
+    Ok(print_result(json, json!({ "rotated": true }), text)?)
+}
+
 /// Restores into a temporary directory, and checks that directory.
 pub fn verify(args: VerifyArgs, json: bool) -> Result<(), Failure> {
     let restore = Restore { cluster: args.cluster, ..args.stores.latest(&args.url)? };
@@ -89,7 +99,7 @@ fn check_complete(restored: &Restored) -> Result<(), Error> {
     let since = shown(since);
     let message = format!(
         "the backups end at index {} and lack the writes since {since} ({age} s ago), because the \
-         leader had no backups option or another key: set the same on every voter",
+         leader had no backups option or another key: see backup_error in the members' status",
         restored.index
     );
     Err(Error::new(ErrorCode::CorruptionBackup, message))

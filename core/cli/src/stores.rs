@@ -1,7 +1,7 @@
 //! The options for automatic backups.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -11,6 +11,8 @@ use crate::duration::seconds;
 
 /// The environment variable used if `--backup-key-file` is absent.
 const KEY: &str = "QUORUMLITE_BACKUP_KEY";
+/// The one used if `--backup-old-key-file` is absent.
+const OLD_KEYS: &str = "QUORUMLITE_BACKUP_OLD_KEYS";
 
 /// The options of [`Backups`] and [`Restore`] that every node may have.
 #[derive(Debug, Args)]
@@ -41,6 +43,10 @@ pub struct StoreOptions {
     /// environment: QUORUMLITE_BACKUP_KEY.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     backup_key_file: Option<PathBuf>,
+    /// A file with a previous key, for a rotation or to restore an older backup; may be repeated.
+    /// Otherwise they are taken from QUORUMLITE_BACKUP_OLD_KEYS, separated by commas.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    backup_old_key_file: Vec<PathBuf>,
     /// A store option, such as `endpoint=http://127.0.0.1:9000`. Put credentials in the
     /// environment, because other users can see command lines.
     #[arg(long, value_name = "NAME=VALUE", hide_short_help = true)]
@@ -77,6 +83,7 @@ impl StoreOptions {
             config = config.backups(Backups {
                 options: self.options()?,
                 key: self.key()?,
+                old_keys: self.old_keys()?,
                 interval: self.backup_interval.unwrap_or(defaults.interval),
                 continuous: self.backup_continuous.unwrap_or(defaults.continuous),
                 keep: self.backup_keep.unwrap_or(defaults.keep),
@@ -93,7 +100,13 @@ impl StoreOptions {
     /// The options that restore the latest backup at `url`.
     pub fn latest(&self, url: &str) -> Result<Restore> {
         let options = self.options()?;
-        Ok(Restore { options, key: self.key()?, or_empty: self.or_empty, ..Restore::new(url) })
+        Ok(Restore {
+            options,
+            key: self.key()?,
+            old_keys: self.old_keys()?,
+            or_empty: self.or_empty,
+            ..Restore::new(url)
+        })
     }
 
     /// Not left to clap, whose errors repeat the argument: it may be a secret.
@@ -103,18 +116,33 @@ impl StoreOptions {
         pairs.map(|pair| pair.map(|(name, value)| (name.to_owned(), value.to_owned()))).collect()
     }
 
-    fn key(&self) -> Result<Option<String>> {
-        let Some(file) = &self.backup_key_file else {
-            // A key that is not valid Unicode must not be treated as absent.
-            return match std::env::var_os(KEY).map(|key| key.into_string()).transpose() {
-                Ok(key) => Ok(key),
-                Err(_) => Err(Error::invalid(format!("{KEY} is not UTF-8"))),
-            };
-        };
-        let key = std::fs::read_to_string(file).map_err(|e| {
-            let message = format!("--backup-key-file {} cannot be read: {e}", file.display());
-            Error::invalid(message)
-        })?;
-        Ok(Some(key.trim_end_matches(['\r', '\n']).to_string()))
+    /// # Errors
+    /// `Config` if the key file is unreadable.
+    pub fn key(&self) -> Result<Option<String>> {
+        match &self.backup_key_file {
+            Some(file) => read_key(file).map(Some),
+            None => variable(KEY),
+        }
     }
+
+    fn old_keys(&self) -> Result<Vec<String>> {
+        if !self.backup_old_key_file.is_empty() {
+            return self.backup_old_key_file.iter().map(|file| read_key(file)).collect();
+        }
+        let keys = variable(OLD_KEYS)?.unwrap_or_default();
+        Ok(keys.split_terminator(',').map(str::to_owned).collect())
+    }
+}
+
+/// A key that is not valid Unicode must not be treated as absent.
+fn variable(name: &str) -> Result<Option<String>> {
+    let value = std::env::var_os(name).map(|value| value.into_string()).transpose();
+    value.map_err(|_| Error::invalid(format!("{name} is not UTF-8")))
+}
+
+fn read_key(file: &Path) -> Result<String> {
+    let key = std::fs::read_to_string(file).map_err(|e| {
+        Error::invalid(format!("the backup key file {} cannot be read: {e}", file.display()))
+    })?;
+    Ok(key.trim_end_matches(['\r', '\n']).to_string())
 }

@@ -437,6 +437,8 @@ pub struct BackupOptions {
     pub timestamped: bool,
     #[prost(bool, tag = "9")]
     pub compress: bool,
+    #[prost(string, repeated, tag = "10")]
+    pub old_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WebhookOptions {

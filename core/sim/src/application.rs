@@ -143,6 +143,7 @@ fn config(machine: usize) -> Config {
         return config.role(Role::Learner).join(rng::order(plan.machines).into_iter().map(address));
     }
     config = config.listen(address(machine));
+    config = config.avoid_leadership(plan.avoids_leadership == Some(machine));
     if plan.workloads.contains(&Workload::SizeLimit) {
         config = config.max_database_bytes(MAX_DATABASE_BYTES);
     }

@@ -66,6 +66,8 @@ pub struct Plan {
     pub repeats_writes: bool,
     /// The level at which that workload reads, which decides whether nodes hold read leases.
     pub flag_reads: Consistency,
+    /// This machine has the option `avoid_leadership`.
+    pub avoids_leadership: Option<usize>,
 }
 
 impl Plan {
@@ -84,6 +86,7 @@ impl Plan {
         self.devices = 0;
         self.token_devices = 0;
         self.has_places = false;
+        self.avoids_leadership = None;
     }
 
     /// This must be a run's first use of its generator, so that [`Plan::of`] agrees.
@@ -126,6 +129,7 @@ impl Plan {
             repeats_writes: voters >= 3 && one_in(random, 5),
             flag_reads: pick(random, &[Consistency::Acknowledged, Consistency::Linearizable]),
             token_devices: pick(random, &[0, 0, 0, 0, 0, 0, 1, 2]),
+            avoids_leadership: None,
         };
         // A requested membership change can take effect at any later time. On slow links, too few
         // transactions commit to compare rates.
@@ -133,6 +137,10 @@ impl Plan {
         plan.sickness = plan.sickness.filter(|_| is_steady);
         // The slowest links are too slow for leases.
         plan.checks_read_leases &= plan.latency.as_millis() <= 20;
+        // These two checks choose the leader themselves.
+        if plan.sickness.is_none() && !plan.checks_read_leases && one_in(random, 4) {
+            plan.avoids_leadership = Some(random.usize(..voters));
+        }
         plan.has_places |= plan.workloads.contains(&Workload::Load);
         plan.repeats_writes &= plan.latency.as_millis() <= 20;
         if plan.has_small_databases() && (plan.checks_write_lock || one_in(random, 4)) {

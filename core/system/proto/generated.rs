@@ -171,7 +171,7 @@ pub struct Outcome {
     #[prost(bool, tag = "3")]
     pub is_dropped: bool,
 }
-/// A change of a lock, token or feed. Every replica decides its result when it applies it.
+/// A change of a lock, a token, a feed or the backup key. Every replica decides its result when it applies it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
     /// The leader's clock, in microseconds since 1970.
@@ -188,7 +188,7 @@ pub struct Command {
     /// With `create_feed`: the feed's ID and the end of its snapshot.
     #[prost(message, optional, tag = "15")]
     pub records: ::core::option::Option<FeedRecords>,
-    #[prost(oneof = "command::Action", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(oneof = "command::Action", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16")]
     pub action: ::core::option::Option<command::Action>,
 }
 /// Nested message and enum types in `Command`.
@@ -216,6 +216,9 @@ pub mod command {
         /// Makes this the result of the request, unless it has one. No copy of it can commit afterwards.
         #[prost(message, tag = "13")]
         Refuse(::quorumlite_base::error::WireError),
+        /// The fingerprint of the key of the automatic backups from now on. Needs feature version 2.
+        #[prost(string, tag = "16")]
+        RotateBackupKey(::prost::alloc::string::String),
     }
 }
 /// A request for a lock.

@@ -24,6 +24,8 @@ pub const SHARED_FEEDS_FEATURE_VERSION: u32 = 2;
 pub const COMPRESSION_FEATURE_VERSION: u32 = 2;
 /// From this feature version on, every member hides the database of `run --files`.
 pub const FILES_FEATURE_VERSION: u32 = 2;
+/// From this feature version on, the log can record the key of the backups.
+pub const BACKUP_KEY_FEATURE_VERSION: u32 = 2;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

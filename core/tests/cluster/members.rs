@@ -363,6 +363,33 @@ async fn a_voter_that_avoids_leadership_leads_only_until_another_can() {
     small.close().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closing_leader_passes_over_a_voter_that_avoids_leadership() {
+    // Otherwise the order of the names would decide.
+    for small in [1, 2] {
+        let dir = tempfile::tempdir().unwrap();
+        let first = free_address();
+        let mut nodes = vec![Node::open(member(dir.path(), "n1", &first, &[])).await.unwrap()];
+        for i in [1, 2] {
+            let config = member(dir.path(), &name(i), &free_address(), &[&first]);
+            nodes.push(Node::open(config.avoid_leadership(i == small)).await.unwrap());
+        }
+        until_role(&nodes[0], "n2", Some(Role::Voter)).await;
+        until_role(&nodes[0], "n3", Some(Role::Voter)).await;
+        // This tells the leader who has the option.
+        nodes[0].members().await.unwrap();
+        let term = nodes[0].status().unwrap().term;
+        nodes[0].close().await.unwrap();
+
+        let large = &nodes[3 - small];
+        let leading = || async { large.status().ok().filter(|status| status.state == "leader") };
+        assert_eq!(eventually("the other voter leads", leading).await.term, term + 1);
+        for node in nodes {
+            node.close().await.unwrap();
+        }
+    }
+}
+
 /// The first node hands over as soon as the third votes, which is before that has its answer.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_elected_while_it_joins_opens() {

@@ -1,4 +1,4 @@
-//! Automatic backups while the voters have different keys.
+//! Automatic backups while the voters have different keys, and the rotation of the key.
 
 use std::path::{Path, PathBuf};
 
@@ -17,6 +17,12 @@ fn backups(dir: &Path, key: Option<&str>) -> Backups {
 
 fn restore(dir: &Path, key: Option<&str>) -> Restore {
     Restore { key: key.map(String::from), ..Restore::new(url(dir)) }
+}
+
+/// The options during a rotation from [`KEY`] to [`OTHER_KEY`].
+fn rotating(dir: &Path) -> Backups {
+    let old_keys = KEY.map(String::from).into_iter().collect();
+    Backups { old_keys, keep: 9, ..backups(dir, OTHER_KEY) }
 }
 
 fn stored_data(dir: &Path) -> Vec<PathBuf> {
@@ -140,19 +146,141 @@ async fn an_empty_folder_gets_the_key_of_the_majority() {
     assert_eq!(restored(restore(&empty, KEY)).await.unwrap().hash, content.hash);
 }
 
+async fn until_backup_error(node: &Node, text: Option<&str>) {
+    eventually("the expected state of the backups", || async {
+        node.members().await.ok()?;
+        match (node.status().ok()?.backup_error, text) {
+            (Some(error), Some(text)) => error.contains(text).then_some(()),
+            (None, None) => Some(()),
+            _ => None,
+        }
+    })
+    .await;
+}
+
+/// Waits until the key alone restores the node's current content.
+async fn until_restored_by(key: Option<&str>, dir: &Path, node: &Node) {
+    let content = backed_up(node).await;
+    eventually("a full backup with the key", || async {
+        restored(restore(dir, key)).await.ok().filter(|copy| copy.hash == content.hash)
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn the_key_changes_once_every_voter_has_the_new_one() {
+async fn backups_continue_during_a_rotation_and_the_old_key_still_restores() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let mut voters = Voters::start(dir, [KEY, OTHER_KEY, OTHER_KEY]).await;
+    let mut voters = Voters::start(dir, [KEY; 3]).await;
+    voters.restart(2, rotating(dir)).await;
     run(voters.elect(2).await, "INSERT INTO t VALUES (1)").await;
-    reports_the_key(&voters.nodes[2]).await;
+    until_restored_by(KEY, dir, &voters.nodes[2]).await;
+    let refused = voters.nodes[2].rotate_backup_key(None).await.unwrap_err();
+    assert!(refused.message().contains("n0 differs, n1 differs"), "{refused}");
+    assert_eq!(voters.nodes[2].status().unwrap().backup_error, None);
 
-    voters.restart(0, backups(dir, OTHER_KEY)).await;
-    run(&voters.nodes[2], "INSERT INTO t VALUES (2)").await;
-    let content = backed_up(&voters.nodes[2]).await;
+    voters.restart(0, rotating(dir)).await;
+    voters.restart(1, rotating(dir)).await;
+    run(voters.elect(2).await, "INSERT INTO t VALUES (2)").await;
+    until_backup_error(&voters.nodes[2], Some("still use one of old_keys")).await;
+    let before = backed_up(&voters.nodes[2]).await;
+
+    voters.nodes[0].rotate_backup_key(None).await.unwrap();
+    run(&voters.nodes[2], "INSERT INTO t VALUES (3)").await;
+    until_restored_by(OTHER_KEY, dir, &voters.nodes[2]).await;
+    until_backup_error(&voters.nodes[2], None).await;
+    let after = backed_up(&voters.nodes[2]).await;
     voters.close().await;
-    assert_eq!(restored(restore(dir, OTHER_KEY)).await.unwrap().hash, content.hash);
+
+    let refused = restored(restore(dir, KEY)).await.unwrap_err();
+    assert!(refused.message().contains("another key"), "{refused}");
+    let earlier = Restore { to_index: Some(before.index), ..restore(dir, KEY) };
+    assert_eq!(restored(earlier).await.unwrap().hash, before.hash);
+    // No log index is missing between the two keys.
+    for index in before.index..=after.index {
+        let old_keys = rotating(dir).old_keys;
+        let both = Restore { to_index: Some(index), old_keys, ..restore(dir, OTHER_KEY) };
+        restored(both).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_all_voters_have_is_not_used_without_a_rotation() {
+    for old_key in [KEY, None] {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let mut voters = Voters::start(dir, [old_key; 3]).await;
+        for voter in 0..3 {
+            voters.restart(voter, backups(dir, OTHER_KEY)).await;
+        }
+        let before = stored_data(dir);
+        run(voters.elect(2).await, "INSERT INTO t VALUES (1)").await;
+        until_backup_error(&voters.nodes[2], Some("rotate_backup_key")).await;
+        eventually("a marker", || async { objects(dir, "timeline-missing").pop() }).await;
+        assert_eq!(stored_data(dir), before);
+
+        voters.nodes[1].rotate_backup_key(None).await.unwrap();
+        until_restored_by(OTHER_KEY, dir, &voters.nodes[2]).await;
+        voters.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retired_key_is_not_used_even_before_the_next_full_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, backups(dir, KEY)).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    backed_up(&node).await;
+    node.close().await.unwrap();
+    // The first store hears nothing of the rotation.
+    let node = open(dir, rotating(&dir.join("elsewhere"))).await;
+    node.rotate_backup_key(None).await.unwrap();
+    node.close().await.unwrap();
+
+    let before = stored_data(dir);
+    let node = open(dir, backups(dir, KEY)).await;
+    run(&node, "INSERT INTO t VALUES (1)").await;
+    until_backup_error(&node, Some("not the one of the last rotation")).await;
+    node.close().await.unwrap();
+    assert_eq!(stored_data(dir), before);
+
+    let node = open(dir, rotating(dir)).await;
+    until_restored_by(OTHER_KEY, dir, &node).await;
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_cluster_does_not_return_to_the_key_of_that_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, backups(dir, KEY)).await;
+    node.rotate_backup_key(None).await.unwrap();
+    run(&node, "CREATE TABLE t(a)").await;
+    let before = backed_up(&node).await;
+    node.close().await.unwrap();
+    let node = open(dir, rotating(dir)).await;
+    node.rotate_backup_key(None).await.unwrap();
+    until_restored_by(OTHER_KEY, dir, &node).await;
+    node.close().await.unwrap();
+
+    let earlier = Restore { to_index: Some(before.index), ..restore(dir, KEY) };
+    let config = patient(dir.join("copy")).restore(earlier).backups(rotating(dir));
+    let copy = Node::open(config).await.unwrap();
+    run(&copy, "INSERT INTO t VALUES (1)").await;
+    until_restored_by(OTHER_KEY, dir, &copy).await;
+    copy.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rotation_needs_a_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let without_backups = Node::open(patient(":memory:")).await.unwrap();
+    for node in [without_backups, open(dir.path(), backups(dir.path(), None)).await] {
+        let refused = node.rotate_backup_key(None).await.unwrap_err();
+        assert!(refused.message().contains("has no backup"), "{refused}");
+        node.close().await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -75,15 +75,15 @@ def _loaded(fields: dict[str, Any]) -> BackupSummary:
     return make_backup_summary(fields)
 
 
-async def load_backup(node: NativeNode, source: object) -> BackupSummary:
+async def load_backup(node: NativeNode, source: object, key: str | None) -> BackupSummary:
     """Implement ``AsyncDatabase.load``."""
     file = _file_object(source, "read")
     if file is None:
-        return _loaded(await run(node.load, source))
+        return _loaded(await run(node.load, source, key))
     upload = node.upload()
     try:
         while chunk := await _read_chunk(file):
             await run(upload.write, chunk)
-        return _loaded(await run(upload.finish))
+        return _loaded(await run(upload.finish, key))
     finally:
         upload.close()

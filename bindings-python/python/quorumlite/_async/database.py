@@ -496,7 +496,9 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
         """
         return await write_backup(self._native, path, options, progress)
 
-    async def load(self, path: Path | SupportsRead[MaybeAwaitable[bytes]]) -> BackupSummary:
+    async def load(
+        self, path: Path | SupportsRead[MaybeAwaitable[bytes]], *, key: str | None = None
+    ) -> BackupSummary:
         """Replace the database on all nodes with the contents of a SQLite file.
 
         It is one transaction. Until it commits, readers see the old contents and writers wait.
@@ -504,9 +506,10 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
         Args:
             path: A backup or any SQLite database, optionally gzipped; it is not modified. A binary
                 file object is read to its end first.
+            key: The key of an encrypted backup. With it, any other file is refused.
 
         Raises:
-            ConfigError: The file is unreadable or damaged (``CONFIG_LOAD``).
+            ConfigError: The file is unreadable or damaged, or has another key (``CONFIG_LOAD``).
             Error: As for ``execute``.
 
         Examples:
@@ -517,7 +520,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             1
         """
         self._check_write()
-        return await load_backup(self._native, path)
+        return await load_backup(self._native, path, key)
 
     async def migrate(
         self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None

@@ -230,6 +230,24 @@ class AsyncNodeVerbs(Handle[_quorumlite.NativeNode]):
         result = await run(_quorumlite.members, self._native)
         return [*map(_generated.make_member, result)]
 
+    async def rotate_backup_key(self, timeout: float | None = None) -> None:
+        """Makes this node's ``key`` of the option ``backups`` the key of the cluster's automatic
+        backups. First restart all members with that key, and with the previous one in
+        ``old_keys``.
+
+        It returns when the cluster has recorded the change. The leader then encrypts all
+        uploads with the new key, and begins a full backup. Earlier backups still need the old
+        key. See docs/guides/encryption.md.
+
+        Durations are in seconds.
+
+        Raises:
+            Error: ``ConfigError`` (``CONFIG_INVALID``) if this node has no key, or a member has
+                another one or has not answered; ``UnavailableError`` or ``TimeoutError`` without a
+                quorum.
+        """
+        await run(_quorumlite.rotate_backup_key, self._native, timeout)
+
     async def issue_token(self, name: str, rights: Rights = "read", expires: float | timedelta | None = None, databases: Sequence[str] | None = None) -> str:
         """Returns a value for the option ``token``, with which one device can replicate ``databases``,
         and learns nothing about others. By default that is only the database that this node was

@@ -70,15 +70,15 @@ def _loaded(fields: dict[str, Any]) -> BackupSummary:
     return make_backup_summary(fields)
 
 
-def load_backup(node: NativeNode, source: object) -> BackupSummary:
+def load_backup(node: NativeNode, source: object, key: str | None) -> BackupSummary:
     """Implement ``Database.load``."""
     file = _file_object(source, "read")
     if file is None:
-        return _loaded(node.load(source).wait())
+        return _loaded(node.load(source, key).wait())
     upload = node.upload()
     try:
         while chunk := (_read_chunk(file)):
             upload.write(chunk).wait()
-        return _loaded(upload.finish().wait())
+        return _loaded(upload.finish(key).wait())
     finally:
         upload.close()

@@ -488,7 +488,7 @@ class Database(FeedMethods, DatabaseVerbs):
         """
         return write_backup(self._native, path, options, progress)
 
-    def load(self, path: Path | SupportsRead[bytes]) -> BackupSummary:
+    def load(self, path: Path | SupportsRead[bytes], *, key: str | None = None) -> BackupSummary:
         """Replace the database on all nodes with the contents of a SQLite file.
 
         It is one transaction. Until it commits, readers see the old contents and writers wait.
@@ -496,9 +496,10 @@ class Database(FeedMethods, DatabaseVerbs):
         Args:
             path: A backup or any SQLite database, optionally gzipped; it is not modified. A binary
                 file object is read to its end first.
+            key: The key of an encrypted backup. With it, any other file is refused.
 
         Raises:
-            ConfigError: The file is unreadable or damaged (``CONFIG_LOAD``).
+            ConfigError: The file is unreadable or damaged, or has another key (``CONFIG_LOAD``).
             Error: As for ``execute``.
 
         Examples:
@@ -509,7 +510,7 @@ class Database(FeedMethods, DatabaseVerbs):
             1
         """
         self._check_write()
-        return load_backup(self._native, path)
+        return load_backup(self._native, path, key)
 
     def migrate(
         self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None

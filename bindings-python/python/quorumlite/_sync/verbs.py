@@ -228,6 +228,24 @@ class NodeVerbs(Handle[_quorumlite.NativeNode]):
         result = _quorumlite.members(self._native).wait()
         return [*map(_generated.make_member, result)]
 
+    def rotate_backup_key(self, timeout: float | None = None) -> None:
+        """Makes this node's ``key`` of the option ``backups`` the key of the cluster's automatic
+        backups. First restart all members with that key, and with the previous one in
+        ``old_keys``.
+
+        It returns when the cluster has recorded the change. The leader then encrypts all
+        uploads with the new key, and begins a full backup. Earlier backups still need the old
+        key. See docs/guides/encryption.md.
+
+        Durations are in seconds.
+
+        Raises:
+            Error: ``ConfigError`` (``CONFIG_INVALID``) if this node has no key, or a member has
+                another one or has not answered; ``UnavailableError`` or ``TimeoutError`` without a
+                quorum.
+        """
+        _quorumlite.rotate_backup_key(self._native, timeout).wait()
+
     def issue_token(
         self,
         name: str,

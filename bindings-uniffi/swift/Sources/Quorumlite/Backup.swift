@@ -21,6 +21,7 @@ func runBackup(
 /// Copies the chunks from `read` into `upload`, loads it, and closes the upload.
 func runUpload(
     _ upload: NativeUpload,
+    key: String?,
     isolation: isolated (any Actor)? = #isolation,
     _ read: () async throws -> Data?
 ) async throws -> BackupSummary {
@@ -28,5 +29,6 @@ func runUpload(
     while let chunk = try await read(), !chunk.isEmpty {
         try await detachable { try await upload.add(bytes: chunk) }
     }
-    return BackupSummary(try await cancellable { try await upload.finish(cancellation: $0) })
+    return BackupSummary(
+        try await cancellable { try await upload.finish(key: key, cancellation: $0) })
 }

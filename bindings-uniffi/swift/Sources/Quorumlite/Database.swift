@@ -334,21 +334,22 @@ public class Database: @unchecked Sendable {
     }
 
     /// Replaces the database on all nodes with the content of any SQLite file. This is one
-    /// transaction, and each node needs about four times the file's size in free space.
+    /// transaction, and each node needs about four times the file's size in free space. `key` is
+    /// that of an encrypted backup. With it, any other file is refused.
     ///
     /// ```swift
     /// try await node.load("backup.db")
     /// ```
     ///
     /// - Throws: `QuorumliteError`:
-    ///   - `config` if the file is unreadable or damaged (`CONFIG_LOAD`).
+    ///   - `config` if the file is unreadable or damaged, or has another key (`CONFIG_LOAD`).
     ///   - Other errors as for `execute`.
     @discardableResult
-    public func load(_ path: String) async throws -> BackupSummary {
+    public func load(_ path: String, key: String? = nil) async throws -> BackupSummary {
         try checkWrite(native)
         return BackupSummary(
             try await cancellable { [native] in
-                try await native.load(path: path, cancellation: $0)
+                try await native.load(path: path, key: key, cancellation: $0)
             })
     }
 
@@ -358,10 +359,11 @@ public class Database: @unchecked Sendable {
     @discardableResult
     public func load(
         from read: () async throws -> Data?,
+        key: String? = nil,
         isolation: isolated (any Actor)? = #isolation
     ) async throws -> BackupSummary {
         try checkWrite(native)
-        return try await runUpload(native.beginLoad(), read)
+        return try await runUpload(native.beginLoad(), key: key, read)
     }
 
     /// Runs a native write that needs the write lock.

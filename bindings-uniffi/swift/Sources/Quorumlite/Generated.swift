@@ -486,6 +486,7 @@ public struct Backups: Sendable, Hashable {
     /// They override the environment (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
     public var options: [String: String]
     /// The encryption key: a random string of at least 16 bytes. A restore needs the same key.
+    /// A new key takes effect with `Node.rotateBackupKey`.
     public var key: String?
     /// The time between full backups: one hour by default, at most one day. Given in seconds.
     public var interval: TimeInterval?
@@ -501,6 +502,8 @@ public struct Backups: Sendable, Hashable {
     public var timestamped: Bool
     /// Compress with LZ4. True by default.
     public var compress: Bool
+    /// The previous values of `key`. With them, backups continue until a new key takes effect.
+    public var oldKeys: [String]
 
     public init(
         url: String,
@@ -511,7 +514,8 @@ public struct Backups: Sendable, Hashable {
         keep: UInt32? = nil,
         onlyIfChanged: Bool = true,
         timestamped: Bool = true,
-        compress: Bool = true
+        compress: Bool = true,
+        oldKeys: [String] = []
     ) {
         self.url = url
         self.options = options
@@ -522,6 +526,7 @@ public struct Backups: Sendable, Hashable {
         self.onlyIfChanged = onlyIfChanged
         self.timestamped = timestamped
         self.compress = compress
+        self.oldKeys = oldKeys
     }
 
     var native: QuorumliteFFI.Backups {
@@ -534,7 +539,8 @@ public struct Backups: Sendable, Hashable {
             keep: keep,
             onlyIfChanged: onlyIfChanged,
             timestamped: timestamped,
-            compress: compress
+            compress: compress,
+            oldKeys: oldKeys
         )
     }
 }
@@ -542,7 +548,8 @@ public struct Backups: Sendable, Hashable {
 /// The backup from which an empty directory is initialized. See `Config.restore` and
 /// `docs/guides/backups.md`.
 public struct Restore: Sendable, Hashable {
-    /// The same as `Backups.url`, or the path of a single full backup or of a SQLite file.
+    /// The same as `Backups.url`, or the path of a single full backup, of a SQLite file, or of
+    /// another file that `backup` has written.
     public var url: String
     /// The store options, as for `Backups.options`.
     public var options: [String: String]
@@ -557,6 +564,8 @@ public struct Restore: Sendable, Hashable {
     /// Start with an empty database if the store is reachable and has no backup. By default
     /// that is an error.
     public var orEmpty: Bool
+    /// Further keys to try, for the backups that were made before `key` took effect.
+    public var oldKeys: [String]
 
     public init(
         url: String,
@@ -565,7 +574,8 @@ public struct Restore: Sendable, Hashable {
         toIndex: UInt64? = nil,
         toTime: Date? = nil,
         cluster: String? = nil,
-        orEmpty: Bool = false
+        orEmpty: Bool = false,
+        oldKeys: [String] = []
     ) {
         self.url = url
         self.options = options
@@ -574,6 +584,7 @@ public struct Restore: Sendable, Hashable {
         self.toTime = toTime
         self.cluster = cluster
         self.orEmpty = orEmpty
+        self.oldKeys = oldKeys
     }
 
     var native: QuorumliteFFI.Restore {
@@ -584,7 +595,8 @@ public struct Restore: Sendable, Hashable {
             toIndex: toIndex,
             toTime: toTime?.timeIntervalSince1970,
             cluster: cluster,
-            orEmpty: orEmpty
+            orEmpty: orEmpty,
+            oldKeys: oldKeys
         )
     }
 }
@@ -1143,10 +1155,11 @@ extension BackupSummary {
 
 /// The progress of a backup.
 public struct BackupProgress: Sendable, Hashable {
-    /// `copy`, `vacuum`, `check`, `dump` or `compress`. The stages that are needed run in this
-    /// order.
+    /// `copy`, `vacuum`, `check`, `dump`, `compress` or `encrypt`. The stages that are needed
+    /// run in this order.
     public let stage: String
-    /// Bytes processed in this stage. Only `copy` and `compress` report partial progress.
+    /// Bytes processed in this stage. Only `copy`, `compress` and `encrypt` report partial
+    /// progress.
     public let done: UInt64
     /// Bytes that this stage reads.
     public let total: UInt64

@@ -324,13 +324,15 @@ extension Database {
     ///   `Database.executeScriptFile` accept compressed files.
     /// - Parameter after: Waits until this log index is applied, for example that of a write
     ///   made on another node.
+    /// - Parameter key: Encrypts the backup with this key, a random string of at least 16
+    ///   bytes. Only `load` and `restore` can read the result, and they need the same key.
     /// - Throws: `QuorumliteError`:
     ///   - `config` if the file exists without `overwrite`, or cannot be created.
     ///   - `unavailable` if the disk is full or has failed (`BACKUP_FAILED`).
     ///   - `corruption` if the local database is damaged.
     @discardableResult
-    public func backup(_ path: String, format: BackupFormat? = nil, overwrite: Bool = false, vacuum: Bool = false, compress: Bool = false, after: UInt64? = nil, isolation: isolated (any Actor)? = #isolation, progress: (BackupProgress) -> Void = { _ in }) async throws -> BackupSummary {
-        try await backup(path, options: BackupOptions(format: format?.native, overwrite: overwrite, vacuum: vacuum, compress: compress, after: after), isolation: isolation, progress: progress)
+    public func backup(_ path: String, format: BackupFormat? = nil, overwrite: Bool = false, vacuum: Bool = false, compress: Bool = false, after: UInt64? = nil, key: String? = nil, isolation: isolated (any Actor)? = #isolation, progress: (BackupProgress) -> Void = { _ in }) async throws -> BackupSummary {
+        try await backup(path, options: BackupOptions(format: format?.native, overwrite: overwrite, vacuum: vacuum, compress: compress, after: after, key: key), isolation: isolation, progress: progress)
     }
 
     /// Passes a backup to `write` in chunks: `node.backup(to: { try file.write(contentsOf: $0) })`.
@@ -343,9 +345,11 @@ extension Database {
     ///   `Database.executeScriptFile` accept compressed files.
     /// - Parameter after: Waits until this log index is applied, for example that of a write
     ///   made on another node.
+    /// - Parameter key: Encrypts the backup with this key, a random string of at least 16
+    ///   bytes. Only `load` and `restore` can read the result, and they need the same key.
     @discardableResult
-    public func backup(to write: (Data) async throws -> Void, format: BackupFormat? = nil, vacuum: Bool = false, compress: Bool = false, after: UInt64? = nil, isolation: isolated (any Actor)? = #isolation, progress: (BackupProgress) -> Void = { _ in }) async throws -> BackupSummary {
-        try await backup(to: write, options: BackupOptions(format: format?.native, vacuum: vacuum, compress: compress, after: after), isolation: isolation, progress: progress)
+    public func backup(to write: (Data) async throws -> Void, format: BackupFormat? = nil, vacuum: Bool = false, compress: Bool = false, after: UInt64? = nil, key: String? = nil, isolation: isolated (any Actor)? = #isolation, progress: (BackupProgress) -> Void = { _ in }) async throws -> BackupSummary {
+        try await backup(to: write, options: BackupOptions(format: format?.native, vacuum: vacuum, compress: compress, after: after, key: key), isolation: isolation, progress: progress)
     }
 
     /// Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.
@@ -531,6 +535,22 @@ extension Node {
     /// `problem`.
     public func members() async throws -> [Member] {
         try await detachable({ [native] in try await native.members() }).map { Member($0) }
+    }
+
+    /// Makes this node's `key` of the option `backups` the key of the cluster's automatic
+    /// backups. First restart all members with that key, and with the previous one in
+    /// `oldKeys`.
+    ///
+    /// It returns when the cluster has recorded the change. The leader then encrypts all
+    /// uploads with the new key, and begins a full backup. Earlier backups still need the old
+    /// key. See docs/guides/encryption.md.
+    ///
+    /// Durations are in seconds.
+    ///
+    /// - Throws: `config` (`CONFIG_INVALID`) if this node has no key, or a member has another
+    /// one or has not answered; `unavailable` or `timeout` without a quorum.
+    public func rotateBackupKey(timeout: TimeInterval? = nil) async throws {
+        try await detachable({ [native] in try await native.rotateBackupKey(timeout: timeout) })
     }
 
     /// Returns a value for the option `Config.token`, with which one device can replicate

@@ -158,6 +158,24 @@ final class SessionTests: NodeTestCase {
         XCTAssertEqual(loaded.count, 1)
     }
 
+    func testAnEncryptedBackupLoadsOnlyWithItsKey() async throws {
+        let node = try await withTable()
+        let key = "the key of this backup"
+        let file = FileManager.default.temporaryDirectory.appendingPathComponent(UUID().uuidString)
+        defer { try? FileManager.default.removeItem(at: file) }
+        try await node.execute("INSERT INTO t(v) VALUES (1)")
+        try await node.backup(file.path, key: key)
+        let refused = try await failure { try await node.load(file.path) }
+        XCTAssertEqual((refused as? QuorumliteError)?.code, "CONFIG_LOAD")
+        try await node.load(file.path, key: key)
+
+        try await node.execute("DELETE FROM t")
+        var rest = [try Data(contentsOf: file)]
+        try await node.load(from: { rest.popLast() }, key: key)
+        let loaded = try await values(node)
+        XCTAssertEqual(loaded.count, 1)
+    }
+
     func testBackupAndLoadThroughStreams() async throws {
         struct TestError: Error {}
         let node = try await withTable()

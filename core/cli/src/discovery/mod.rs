@@ -81,18 +81,26 @@ pub async fn open(config: Config, discovery: Option<Discovery>) -> Result<Node> 
     let peers_file = PeersFile::in_dir(config.dir());
     let step = match stored_cluster_id(config.dir()) {
         Some(cluster_id) => match peers_file.load()? {
-            Some(peers) => Some(Step::Form(peers)),
-            None => discovery.look_up_for_restart(&address, &cluster_id).await,
+            Some(peers) => Step::Form(peers),
+            None => {
+                let look_up = async || Ok(discovery.look_up(&address, &cluster_id).await);
+                discovery.wait_for_step(look_up, config.start_timeout).await?
+            }
         },
-        None => Some(discovery.enroll(&address, config.start_timeout).await?),
+        None => {
+            // It is from an attempt that has ended without a cluster.
+            peers_file.remove();
+            let enroll = async || discovery.enroll(&address).await;
+            discovery.wait_for_step(enroll, config.start_timeout).await?
+        }
     };
     let config = match step {
-        Some(Step::Form(peers)) => {
+        Step::Form(peers) => {
             peers_file.save(&peers)?;
             config.peers(peers)
         }
-        Some(Step::Join(members)) => discovery.joining(config, members),
-        Some(Step::Wait(_)) | None => config,
+        Step::Join(members) => discovery.joining(config, members),
+        Step::Restart | Step::Wait(_) => config,
     };
     let node = Node::open(config).await.map_err(|error| discovery.advise(error))?;
     peers_file.remove();
@@ -109,12 +117,16 @@ impl Discovery {
         Discovery { expected: None, is_brief: true, ..self }
     }
 
-    /// Waits until this machine can form the cluster or join it.
-    async fn enroll(&self, address: &str, timeout: Duration) -> Result<Step> {
+    /// Repeats `attempt` for as long as it says to wait.
+    async fn wait_for_step(
+        &self,
+        attempt: impl AsyncFn() -> Result<Step>,
+        timeout: Duration,
+    ) -> Result<Step> {
         let began = Instant::now();
         let mut reported = String::new();
         loop {
-            let reason = match self.try_to_enroll(address).await {
+            let reason = match attempt().await {
                 Ok(Step::Wait(reason)) => reason,
                 Ok(step) => return Ok(step),
                 Err(error) if error.code() == ErrorCode::ConfigInvalid => return Err(error),
@@ -132,7 +144,8 @@ impl Discovery {
         }
     }
 
-    async fn try_to_enroll(&self, address: &str) -> Result<Step> {
+    /// The next step of a machine without a cluster.
+    async fn enroll(&self, address: &str) -> Result<Step> {
         let (mut record, version) = self.read().await?;
         let is_added = record.add(address, self.expected).map_err(|e| self.invalid(&e))?;
         if is_added && !self.registry.compare_and_set(version, &record.encode()).await? {
@@ -141,20 +154,33 @@ impl Discovery {
         Ok(record.step(address))
     }
 
+    /// The next step of a machine that has a cluster, which may be a standalone database.
+    ///
     /// A member knows the others itself, and needs the key only if they have moved. If all have, they
     /// have no leader to update the key, so each adds its own address.
-    async fn look_up_for_restart(&self, address: &str, cluster_id: &str) -> Option<Step> {
-        let look_up = async {
+    async fn look_up(&self, address: &str, cluster_id: &str) -> Step {
+        let add = async {
             loop {
                 let (mut record, version) = self.read().await.ok()?;
-                if !record.add_moved_member(address, cluster_id)
+                if !record.add_member(address, cluster_id)
                     || self.registry.compare_and_set(version, &record.encode()).await.ok()?
                 {
-                    return Some(record.step(address));
+                    return Some(record);
                 }
             }
         };
-        tokio::time::timeout(RESTART_TIMEOUT, look_up).await.ok()?
+        let Ok(Some(record)) = tokio::time::timeout(RESTART_TIMEOUT, add).await else {
+            return Step::Restart;
+        };
+        match record.forming_without(&[address.to_owned()]) {
+            // The key will soon say whether their cluster is this one.
+            Some(others) => Step::Wait(format!(
+                "this machine has data, but {others} are forming a cluster without it. If they \
+                 should get its data, stop them, empty their directories, and run: {}",
+                self.registry.delete_command()
+            )),
+            None => record.step(address),
+        }
     }
 
     fn joining(&self, config: Config, members: Vec<String>) -> Config {
@@ -195,6 +221,9 @@ impl Discovery {
             _ => {}
         }
         let members: Vec<_> = status.members.into_iter().map(|member| member.address).collect();
+        if let Some(others) = record.forming_without(&members) {
+            return Err(self.invalid(&format!("says that {others} are forming another cluster")));
+        }
         if status.not_serving.is_none() && record.members != members {
             record.cluster_id = Some(status.cluster_id);
             record.members = members;

@@ -13,7 +13,8 @@ use crate::node_options::NodeOptions;
 use crate::serve::DEFAULT_TIMEOUT;
 
 /// Variables that are no field of [`Variables`].
-const OTHERS: [&str; 7] = ["DATABASES", "EXTENSION", "RUN", "VFS", "SECRET", "TOKEN", "BACKUP_KEY"];
+const OTHERS: [&str; 8] =
+    ["DATABASES", "EXTENSION", "RUN", "VFS", "SECRET", "TOKEN", "BACKUP_KEY", "BACKUP_OLD_KEYS"];
 
 /// Each option NAME comes from `QUORUMLITE_NAME`.
 #[derive(Args)]
@@ -46,7 +47,7 @@ impl Variables {
     /// `run` within the command would refuse the others without those.
     #[cfg(target_os = "linux")]
     pub fn of_node() -> Vec<String> {
-        const SECRETS: [&str; 3] = ["SECRET", "TOKEN", "BACKUP_KEY"];
+        const SECRETS: [&str; 4] = ["SECRET", "TOKEN", "BACKUP_KEY", "BACKUP_OLD_KEYS"];
         const SHARED: [&str; 4] = ["NODE_ID", "TIMEOUT", "CONSISTENCY", "EARLY_UNLOCK"];
         let command = Variables::augment_args(Command::new("quorumlite"));
         let options = command.get_arguments().map(|arg| arg.get_id().as_str().to_uppercase());

@@ -199,3 +199,40 @@ fn every_member_reports_that_the_leader_makes_no_backups() {
     });
     assert_eq!(verify().0, Some(0));
 }
+
+#[test]
+fn backups_are_encrypted_with_the_keys_from_the_environment() {
+    const OLD: &str = "the first key of the backups";
+    const NEW: &str = "the second key of the backups";
+    let dir = tempfile::tempdir().expect("a directory");
+    let say = |keys: &[&str], arguments: &str| {
+        let mut command = quorumlite(arguments);
+        command.envs(["QUORUMLITE_BACKUP_KEY", "QUORUMLITE_BACKUP_OLD_KEYS"].iter().zip(keys));
+        command.current_dir(&dir);
+        outcome(&run(command, "CREATE TABLE t AS SELECT 7;"))
+    };
+    let succeeds = |keys: &[&str], arguments: &str| {
+        let (status, _, err) = say(keys, arguments);
+        assert_eq!(status, Some(0), "{arguments}: {err}");
+    };
+    let fails = |keys: &[&str], arguments: &str, reason: &str| {
+        let (status, _, err) = say(keys, arguments);
+        assert!(status == Some(2) && err.contains(reason), "{arguments}: {err}");
+    };
+    succeeds(&[], "shell node");
+    fails(&[], "backup --encrypt node file", "--encrypt needs a key");
+    succeeds(&[OLD], "backup node plain");
+    succeeds(&[], "load from-plain plain");
+    succeeds(&[OLD], "backup --encrypt node file");
+    fails(&[], "load copy file", "file is encrypted");
+    fails(&[OLD], "load node file", "--replace");
+    fails(&[NEW], "load --replace node file", "another key");
+    succeeds(&[OLD], "load copy file");
+    succeeds(&[NEW, OLD], "restore file restored");
+    for name in ["copy", "restored"] {
+        assert_eq!(ask(&dir.path().join(name), "SELECT * FROM t"), "7\n");
+    }
+
+    fails(&[NEW, OLD], "rotate-backup-key node", "has no backups option");
+    succeeds(&[NEW, OLD], "rotate-backup-key node --backups store");
+}

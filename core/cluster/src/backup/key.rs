@@ -1,21 +1,38 @@
-//! Decides whether this node's key may be used in a folder of backups.
+//! Chooses the key with which this node writes backups, and rotates it.
 //!
-//! A restore needs the key of the newest backups, and those replace the older ones. So one voter
-//! with a wrong key must not write: it would make the cluster's own key useless.
+//! A restore needs the key of the newest backups, and those replace the older ones. So a node with a
+//! wrong key must not write, even if all nodes have it: it would make the right key useless. Only a
+//! rotation changes the key. It records the new key's fingerprint in the log.
 //!
-//! | the newest backup | this node writes |
+//! | the first row that applies | this node writes with |
 //! |---|---|
-//! | has this node's key | always |
-//! | is encrypted, and this node has no key | never |
-//! | has another key, or none | if all voters with `backups` have its key, and no learner has another |
-//! | does not exist | if most of them have it, or none has another |
+//! | the newest backup is encrypted, and this node has no key | nothing |
+//! | a rotation is recorded | that key, if it is its `key` or one of its `old_keys` |
+//! | there is a backup | the key of the newest one, if it has that |
+//! | there is none | its `key`, if most voters with `backups` have it, or none has another |
 
+use std::time::Instant;
+
+use quorumlite_archive::{Catalog, StoredKey, fingerprint};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::role::Role;
+use quorumlite_consensus::not_ready;
+use quorumlite_system::{Action, BACKUP_KEY_FEATURE_VERSION};
 
 use super::service::BackupService;
 use super::writer::BackupWriter;
-use quorumlite_archive::Catalog;
+use crate::routing::Caller;
+use crate::writes::Writes;
+
+const HOW_TO_ROTATE: &str = "call rotate_backup_key() or run `quorumlite rotate-backup-key DIR`";
+
+/// The key of a node's uploads.
+#[derive(Clone, Default)]
+pub(super) struct ChosenKey {
+    pub key: Option<String>,
+    /// The recorded fingerprint when it was chosen. The choice holds until that changes.
+    pub recorded: Option<String>,
+}
 
 /// How the keys of the voters compare with this node's.
 #[derive(Default)]
@@ -33,6 +50,10 @@ struct Voters {
 impl Voters {
     async fn poll(backups: &BackupService) -> Voters {
         backups.peers.poll_membership().await;
+        Voters::last_known(backups)
+    }
+
+    fn last_known(backups: &BackupService) -> Voters {
         let members = backups.consensus.membership.members();
         let mut voters = Voters::default();
         let (voting, learners): (Vec<_>, Vec<_>) =
@@ -57,7 +78,7 @@ impl Voters {
         voters
     }
 
-    fn allow_new_key(&self) -> bool {
+    fn are_unanimous(&self) -> bool {
         self.different.is_empty() && self.unknown.is_empty() && self.different_learners.is_empty()
     }
 
@@ -78,39 +99,123 @@ impl Voters {
 }
 
 impl BackupWriter {
-    /// Checks that this node may add to `catalog` and delete from it.
+    /// Chooses the key with which this node adds to the folder that `catalog` lists. `newest` is the
+    /// key of the backups that this node would supersede.
     ///
     /// # Errors
-    /// `CONFIG_INVALID` if it may not; store errors.
-    pub(super) async fn check_key(&self, catalog: &Catalog) -> Result<()> {
-        let Some(problem) = self.key_problem(catalog).await? else { return Ok(()) };
-        // The status shows how old the backups are.
-        self.backups.progress.lock().set_from(catalog);
-        Err(Error::invalid(problem))
+    /// `CONFIG_INVALID` if this node may neither add to it nor delete from it; store errors.
+    pub(super) async fn choose_key(
+        &mut self,
+        newest: Option<StoredKey>,
+        catalog: &Catalog,
+    ) -> Result<()> {
+        let recorded = self.backups.consensus.system_database().backup_key();
+        let chosen = self.find_key(newest, recorded.as_deref()).await;
+        let mut progress = self.backups.progress.lock();
+        progress.lacks_key = chosen.is_err();
+        if chosen.is_err() {
+            // The status shows how old the backups are.
+            progress.set_from(catalog);
+        }
+        self.key = ChosenKey { key: chosen?, recorded };
+        Ok(())
     }
 
-    async fn key_problem(&self, catalog: &Catalog) -> Result<Option<String>> {
+    /// Whether no rotation has been applied since the key was chosen.
+    pub(super) fn is_key_current(&self) -> bool {
+        self.backups.consensus.system_database().backup_key() == self.key.recorded
+    }
+
+    async fn find_key(
+        &self,
+        newest: Option<StoredKey>,
+        recorded: Option<&str>,
+    ) -> Result<Option<String>> {
         let me = self.backups.replica.node_id();
-        let has_same_key = self.archive.has_key_of(catalog).await?;
-        if has_same_key == Some(true) {
-            return Ok(None);
+        let keys = &self.archive.keys;
+        let wrong_key = |reason: &str| {
+            Error::invalid(format!(
+                "nothing is backed up, because the backup key of {me} {reason}. Restart {me} with \
+                 the cluster's key, as key or in old_keys. If you want to change the key, give it \
+                 to all members, and {HOW_TO_ROTATE}"
+            ))
+        };
+        match (recorded, newest) {
+            (_, Some(StoredKey::Unknown)) if keys.newest().is_none() => {
+                Err(Error::invalid(format!(
+                    "the backups are encrypted and {me} has no backup key, so nothing is backed \
+                     up: restart {me} with the key. To stop encrypting, give all voters another url"
+                )))
+            }
+            (Some(recorded), _) => match keys.all().find(|key| fingerprint(*key) == recorded) {
+                Some(key) => Ok(key.map(str::to_owned)),
+                None => Err(wrong_key("is not the one of the last rotation")),
+            },
+            (None, Some(StoredKey::Known(key))) => Ok(key),
+            (None, Some(StoredKey::Unknown)) => Err(wrong_key("is not the one of the backups")),
+            (None, Some(StoredKey::Unencrypted)) => Err(Error::invalid(format!(
+                "nothing is backed up, because {me} has a backup key and the backups are not \
+                 encrypted. To encrypt them, give the key to all members, and {HOW_TO_ROTATE}"
+            ))),
+            (None, None) => self.first_key().await,
         }
-        let is_first = has_same_key.is_none();
-        if !is_first && self.options.key.is_none() {
-            return Ok(Some(format!(
-                "the backups are encrypted and {me} has no backup key, so nothing is backed up: \
-                 restart {me} with the key. To stop encrypting, give all voters another url"
-            )));
-        }
+    }
+
+    async fn first_key(&self) -> Result<Option<String>> {
         let voters = Voters::poll(&self.backups).await;
-        let is_closing = self.backups.closing.ended();
-        if voters.allow_new_key() || is_first && voters.allow_first_key(is_closing) {
-            return Ok(None);
+        if voters.are_unanimous() || voters.allow_first_key(self.backups.closing.ended()) {
+            return Ok(self.options.key.clone());
         }
-        Ok(Some(format!(
-            "the backup key of {me} is not known to be the cluster's ({}), so nothing is backed \
+        Err(Error::invalid(format!(
+            "the backup key of {} is not known to be the cluster's ({}), so nothing is backed \
              up: transfer the leadership to another voter, and give all members the same key",
+            self.backups.replica.node_id(),
             voters.describe()
         )))
+    }
+
+    /// The problem that all members have a new key which is not in use. Someone who believes that it
+    /// is might destroy the old one.
+    pub(super) fn unfinished_rotation(&self) -> Option<Error> {
+        let is_old = self.key.key != self.options.key;
+        (is_old && Voters::last_known(&self.backups).are_unanimous()).then(|| {
+            Error::invalid(format!(
+                "all members have a new backup key, but the backups still use one of old_keys: \
+                 {HOW_TO_ROTATE}"
+            ))
+        })
+    }
+}
+
+impl BackupService {
+    /// See `Node::rotate_backup_key`. Returns the log index of the rotation.
+    pub async fn rotate_key(&self, writes: &Writes, deadline: Instant) -> Result<u64> {
+        let me = self.replica.node_id();
+        let system = self.consensus.system_database();
+        let Some((_, options)) = self.destination.lock().clone() else {
+            return Err(Error::invalid(format!(
+                "{me} has no backups option: rotate the key on a running member that has the new one"
+            )));
+        };
+        // After a rotation, this is also how a cluster stops encrypting.
+        if options.key.is_none() && system.backup_key().is_none() {
+            return Err(Error::invalid(format!(
+                "{me} has no backup key: first restart all members with the new one"
+            )));
+        }
+        if system.applied().feature_version() < BACKUP_KEY_FEATURE_VERSION {
+            return Err(not_ready("the key can be rotated once all members have been upgraded"));
+        }
+        let voters = Voters::poll(self).await;
+        if !voters.are_unanimous() {
+            return Err(Error::invalid(format!(
+                "not all members are known to have the backup key of {me} ({}): start them with \
+                 it, or remove them from the cluster",
+                voters.describe()
+            )));
+        }
+        let rotation = Action::RotateBackupKey(fingerprint(options.key.as_deref()));
+        let results = writes.command(rotation, Caller::default(), deadline).await?;
+        Ok(results.last().map_or(0, |result| result.index))
     }
 }

@@ -1,7 +1,7 @@
 //! Backups: continuous ones to an object store, and single files on the local disk ([`mod@file`]).
 //!
 //! While this node leads, `shipper` decides what to upload, and `writer` uploads it to the folder
-//! that `timeline` chooses, if `key` allows that. `check` verifies the result. On the other
+//! that `timeline` chooses, with the key that `key` chooses. `check` verifies the result. On the other
 //! members, `watch` follows the age of the backups. `service` reports their status. The formats and
 //! the stores are in [`quorumlite_archive`], and a restore is part of `bootstrap`.
 

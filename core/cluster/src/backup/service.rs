@@ -50,10 +50,12 @@ pub(super) struct Progress {
     pub base_time: u64,
     /// The index and time of the oldest write that the store lacks.
     pub unarchived: Option<(u64, u64)>,
+    /// Whether the last attempt has found no key with which this node may write.
+    pub lacks_key: bool,
     /// The log up to this index was searched for such a write.
     searched: u64,
     /// The last error of each kind of [`Work`].
-    errors: [Option<String>; 3],
+    errors: [Option<String>; 4],
 }
 
 impl Progress {
@@ -81,6 +83,7 @@ pub(super) enum Work {
     Log,
     Base,
     Check,
+    Rotation,
 }
 
 /// When one kind of work may be tried again.
@@ -103,7 +106,7 @@ impl Retries {
         }
         let text = describe(error);
         let backoff = match self.work {
-            Work::Log | Work::Check => BACKOFF,
+            Work::Log | Work::Check | Work::Rotation => BACKOFF,
             Work::Base => BASE_BACKOFF,
         };
         let pause = backoff.pause(self.failures);
@@ -288,7 +291,7 @@ impl BackupService {
 /// Validates the options before the node opens. Sends no request.
 pub(crate) async fn prepare(options: Option<&Backups>) -> Result<Option<Destination>> {
     let Some(options) = options else { return Ok(None) };
-    let archive = Archive::open(&options.url, &options.options, options.key.as_deref()).await?;
+    let archive = Archive::open(&options.url, &options.options, options.keys()?).await?;
     Ok(Some((Arc::new(archive), Arc::new(options.clone()))))
 }
 

@@ -4,6 +4,9 @@
 //! leadership, which proves that no later leader listed it first. It continues from the end of the
 //! store if its log contains that point, and otherwise uploads a new base. Only applied entries are
 //! uploaded.
+//!
+//! A rotation of the key also causes a resync, and a new base. Segments with the new key continue the
+//! old base meanwhile, so that the latest writes can always be restored.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,9 +19,10 @@ use tokio::task::JoinHandle;
 use tracing::Instrument;
 
 use super::check::{Check, Verdict};
+use super::key::ChosenKey;
 use super::service::{BackupService, Destination, Retries, Work, task_failed};
 use super::writer::BackupWriter;
-use quorumlite_archive::{Archive, Backups, Kind, Name, Point};
+use quorumlite_archive::{Archive, Backups, Kind, Name, Point, StoredKey};
 use quorumlite_base::random::random_u64;
 
 /// The longest interval between checks for leadership and for a due base.
@@ -63,6 +67,7 @@ impl Shipper {
                 backups,
                 archive,
                 options,
+                key: ChosenKey::default(),
                 term: 0,
                 epoch: 0,
             },
@@ -89,6 +94,7 @@ impl Shipper {
                 self.logs.succeeded(&backups);
                 self.bases.succeeded(&backups);
                 backups.report(Work::Check, None);
+                backups.report(Work::Rotation, None);
             } else if is_last || env::now() >= self.logs.until {
                 let led = backups.cancel.unless(self.lead()).await;
                 if let Some(upload) = self.upload.take() {
@@ -148,6 +154,7 @@ impl Shipper {
             self.last_led = env::now();
             backups.note_unarchived().await?;
             self.writer.check_sound()?;
+            backups.report(Work::Rotation, self.writer.unfinished_rotation());
             let is_last = backups.closing.ended();
             if self.upload.is_none() && env::now() >= self.bases.until && self.is_due().await? {
                 self.begin_base().await?;
@@ -242,7 +249,7 @@ impl Shipper {
         let mut base = None;
         let mut tip = None;
         if let (Some(first), Some(last)) = (latest.first(), latest.last())
-            && archive.is_compatible(first).await?
+            && let Some(StoredKey::Known(key)) = archive.key_of(first).await?
         {
             let end = last.name.to;
             backups.progress.lock().base_time = first.name.made().unwrap_or(0);
@@ -251,7 +258,8 @@ impl Shipper {
                 backups.reaches(end.index);
             }
             tip = (is_ours && options.is_continuous()).then_some(end);
-            base = (is_ours || !options.is_continuous()).then(|| first.name.clone());
+            let is_usable = (is_ours || !options.is_continuous()) && key == self.writer.key.key;
+            base = is_usable.then(|| first.name.clone());
         }
         self.base = base;
         self.tip = tip;
@@ -303,9 +311,9 @@ impl Shipper {
             }
             // A later build may not support the entries of an earlier feature version.
             let needs_base = entries.iter().any(|entry| entry.sets_version());
-            let BackupWriter { backups, archive, options, .. } = &self.writer;
+            let backups = &self.writer.backups;
             let name = self.writer.name(Kind::Segment { from, is_early: !self.has_base }, to);
-            archive.write_segment(&name, entries, options).await?;
+            self.writer.write_segment(&name, entries).await?;
             self.tip = Some(to);
             self.base.take_if(|_| needs_base);
             backups.consensus.export.keep_log_from(Some(to.index));

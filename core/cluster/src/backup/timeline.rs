@@ -29,13 +29,13 @@ impl BackupWriter {
         backups.progress.lock().timeline = Some(file.timeline().to_owned());
         let mut catalog = self.archive.catalog(file.timeline()).await?;
         self.confirm().await?;
-        self.check_key(&catalog).await?;
+        let mut newest_key = self.archive.newest_key(&catalog).await?;
         // The first backup after a recovery supersedes those of the old cluster.
-        if let Some(origin) = &file.origin
-            && self.archive.has_key_of(&catalog).await?.is_none()
-        {
-            self.check_key(&self.archive.catalog(&origin.other).await?).await?;
+        if let (None, Some(origin)) = (&newest_key, &file.origin) {
+            let superseded = self.archive.catalog(&origin.other).await?;
+            newest_key = self.archive.newest_key(&superseded).await?;
         }
+        self.choose_key(newest_key, &catalog).await?;
         let shared = self.last_shared_write(&catalog).await?;
         if is_standalone && (is_copy || shared.is_none()) {
             let origin = self.fork(file.timeline(), &catalog, shared, opened_at).await?;

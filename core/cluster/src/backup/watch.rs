@@ -2,8 +2,8 @@
 //! leader reports it.
 //!
 //! After each poll of the members, it takes the leader's report. Without one, it lists the store,
-//! or asks the members that can. While the leader lacks the option `backups` or the right key,
-//! it also marks the first missing write in the store, where a restore finds it.
+//! or asks the members that can. While the leader lacks the option `backups`, it also marks the
+//! first missing write in the store, where a restore finds it. So does a leader that lacks the key.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -28,16 +28,14 @@ impl Watch {
     async fn update(&mut self, backups: &BackupService) -> Result<()> {
         if is_uploading(backups) || !backups.are_expected() {
             self.listed = None;
+            if is_uploading(backups) && backups.progress.lock().lacks_key {
+                self.mark_missing(backups).await?;
+            }
             return Ok(());
         }
         if let Some(report) = backups.leader_report() {
             self.listed = None;
             adopt(backups, report.index, report.base_time);
-            let leader = backups.consensus.leadership.leader();
-            if report.error.is_some() && leader.is_some_and(|id| !backups.shares_key_with(&id)) {
-                backups.note_unarchived().await?;
-                self.mark_missing(backups).await?;
-            }
             return Ok(());
         }
         let Some(destination) = backups.destination.lock().clone() else {

@@ -13,10 +13,11 @@ use quorumlite_base::host::disk::{backup_failed, check_free_space};
 use quorumlite_base::host::files;
 use quorumlite_system::verify_image;
 
+use super::key::ChosenKey;
 use super::service::BackupService;
 use crate::proto::ArchivedEntry;
 use crate::replica::POLL_INTERVAL;
-use quorumlite_archive::{Archive, Backups, Catalog, Kind, Name, Point};
+use quorumlite_archive::{Archive, Backups, Catalog, Kind, Name, Point, StoredKey};
 use quorumlite_base::random::random_u64;
 use quorumlite_consensus::Consensus;
 
@@ -33,6 +34,7 @@ pub(super) struct BackupWriter {
     pub options: Arc<Backups>,
     /// The folder in the store.
     pub timeline: String,
+    pub key: ChosenKey,
     pub term: u64,
     pub epoch: u64,
 }
@@ -43,6 +45,20 @@ impl BackupWriter {
         consensus.leadership.is_leader()
             && consensus.leadership.term() == self.term
             && consensus.failure().is_none()
+            && self.is_key_current()
+    }
+
+    /// The options with the chosen key.
+    fn upload_options(&self) -> Backups {
+        Backups { key: self.key.key.clone(), ..Backups::clone(&self.options) }
+    }
+
+    pub(super) async fn write_segment(
+        &self,
+        name: &Name,
+        entries: Vec<ArchivedEntry>,
+    ) -> Result<()> {
+        self.archive.write_segment(name, entries, &self.upload_options()).await
     }
 
     /// Confirms that this node still leads in this term and has applied everything that earlier
@@ -58,7 +74,8 @@ impl BackupWriter {
         if confirmed.await.unwrap_or(Ok(false))? {
             return self.check_sound();
         }
-        let message = "this node is no longer the leader, or has not applied all committed entries";
+        let message = "this node is no longer the leader, has not applied all committed entries, or \
+                       must use another key";
         Err(Error::new(ErrorCode::BackupFailed, message))
     }
 
@@ -123,6 +140,7 @@ impl BackupWriter {
         if !self.options.is_continuous() {
             return Ok(());
         }
+        let tip = tip.filter(|_| self.is_key_current());
         let tip = if tip.is_some() { tip } else { self.prepare_flush().await? };
         let Some(mut from) = tip else { return Ok(()) };
         let consensus = self.backups.consensus.clone();
@@ -132,11 +150,11 @@ impl BackupWriter {
         }
         while from.index < last && self.backups.write_after(from.index).await?.is_some() {
             let (to, entries) = self.read_segment(from, last).await?;
-            if entries.is_empty() {
+            if entries.is_empty() || !self.is_key_current() {
                 break;
             }
             let name = self.name(Kind::Segment { from, is_early: false }, to);
-            self.archive.write_segment(&name, entries, &self.options).await?;
+            self.write_segment(&name, entries).await?;
             from = to;
         }
         Ok(())
@@ -147,7 +165,8 @@ impl BackupWriter {
     async fn prepare_flush(&mut self) -> Result<Option<Point>> {
         self.timeline = self.backups.replica.identity.cluster_hex();
         let catalog = self.archive.catalog(&self.timeline).await?;
-        self.check_key(&catalog).await?;
+        let newest_key = self.archive.newest_key(&catalog).await?;
+        self.choose_key(newest_key, &catalog).await?;
         // Members that close together must not write to the same name.
         let me = self.backups.replica.node_id();
         let before =
@@ -156,7 +175,8 @@ impl BackupWriter {
         let Some(last) = catalog.latest().pop() else { return self.first_base().await };
         let end = last.name.to;
         let is_ours = self.point(end.index).await?.is_none_or(|point| point == end);
-        Ok((is_ours && self.archive.is_compatible(last).await?).then_some(end))
+        let is_readable = matches!(self.archive.key_of(last).await?, Some(StoredKey::Known(_)));
+        Ok((is_ours && is_readable).then_some(end))
     }
 
     /// Uploads a base to a folder that has none, unless the log has no write. Its name is new, so
@@ -215,7 +235,7 @@ impl BackupWriter {
         };
         let uploaded = async {
             let base = self.backups.run_blocking(assemble).await?;
-            self.archive.write_base(name, &base, &self.options, cancel, confirm).await
+            self.archive.write_base(name, &base, &self.upload_options(), cancel, confirm).await
         };
         let uploaded = uploaded.await;
         let removed = self.backups.run_blocking(move || {

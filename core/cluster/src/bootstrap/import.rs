@@ -2,6 +2,7 @@
 //!
 //! Only the node that creates the cluster imports, and only into an empty directory.
 
+use quorumlite_archive::Keys;
 use quorumlite_base::error::Result;
 use quorumlite_base::role::Role;
 
@@ -35,7 +36,7 @@ pub(crate) fn import(directory: &DataDirectory, config: &Config) -> Result<()> {
     };
     let Some(stored) = initialize::vacant(directory)? else { return Ok(()) };
     let folder = directory.path().join(FOLDER);
-    let prepared = initialize::prepare(&folder, path, Some(&file.hash));
+    let prepared = initialize::prepare(&folder, path, &Keys::default(), Some(&file.hash));
     if let Err(error) = prepared.and_then(|()| file.check_unchanged()) {
         initialize::remove(&folder)?;
         return Err(error);

@@ -7,6 +7,7 @@
 
 use std::path::Path;
 
+use quorumlite_archive::Keys;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::files;
@@ -18,7 +19,7 @@ use quorumlite_log::{Log, LogOptions};
 use quorumlite_system::Database;
 use quorumlite_transport::ClusterId;
 
-use crate::backup::file::gzip::with_decompressed;
+use crate::backup::file::{with_decompressed, with_decrypted};
 use crate::config::Config;
 use crate::directory::{DataDirectory, STAGING_DIR, StoredIdentity, directory_error};
 use crate::plain_file::create_database;
@@ -46,13 +47,16 @@ pub(crate) fn remove_unfinished(directory: &DataDirectory, config: &Config) -> R
 }
 
 /// Creates a database in the new `folder` from `file`. As for `load`, that is a database or SQL
-/// text, and may be gzip. `hash` becomes the imported hash. Blocks.
+/// text, and may be gzip and encrypted with one of `keys`. `hash` becomes the imported hash. Blocks.
 ///
 /// # Errors
 /// `CONFIG_LOAD`; disk errors.
-pub(super) fn prepare(folder: &Path, file: &Path, hash: Option<&str>) -> Result<()> {
+pub(super) fn prepare(folder: &Path, file: &Path, keys: &Keys, hash: Option<&str>) -> Result<()> {
     files::create_dir_all(folder).map_err(|e| directory_error(folder, e))?;
-    with_decompressed(file, folder, &Cancel::new(), |file| create_database(folder, file, hash))
+    let cancel = Cancel::new();
+    with_decrypted(file, keys, folder, &cancel, |file| {
+        with_decompressed(file, folder, &cancel, |file| create_database(folder, file, hash))
+    })
 }
 
 /// The stored identity, or `None` if the directory already has a database.
@@ -119,6 +123,7 @@ pub(super) fn begin(
     let (database, mut writer) = Database::open(path)?;
     writer.set_owner(directory_id);
     writer.clear_locks_and_tokens();
+    writer.forget_backup_key();
     let applied = database.flush()?;
     database.close();
     let options = LogOptions { owner: Some(directory_id), ..Default::default() };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::role::Role;
 use quorumlite_transport::{CallError, Lane, Local, Peer};
 
@@ -87,12 +87,19 @@ impl Bootstrap {
             }
             let pause = BACKOFF.pause(failures);
             if env::now() + pause >= deadline {
+                // The handshake has succeeded then, and the member has waited for its leader.
+                let advice = if last.as_ref().is_some_and(is_unanswered_join) {
+                    "that member is running, so check that its cluster has a leader, which needs a \
+                     majority of the voters"
+                } else {
+                    "check that a member is running there. Open the first node of a cluster with \
+                     listen and without join"
+                };
                 let last = last.map_or_else(String::new, |e| format!(" (last: {e})"));
                 return Err(Error::new(
                     ErrorCode::JoinFailed,
                     format!(
-                        "could not join through {} in time{last}; check that a member is running \
-                         there. Open the first node of a cluster with listen and without join",
+                        "could not join through {} in time{last}; {advice}",
                         self.candidates(wanted).join(", ")
                     ),
                 ));
@@ -300,6 +307,11 @@ impl Bootstrap {
             .map_err(CallError::into_error)?;
         codec::decode(reply, "a join response")
     }
+}
+
+/// Whether a member has received a request to join, and has not completed it.
+fn is_unanswered_join(error: &Error) -> bool {
+    error.effect() == Effect::Unknown || error.code() == ErrorCode::NoLeader
 }
 
 /// Whether asking the same node again would fail in the same way.

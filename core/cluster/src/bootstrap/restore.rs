@@ -52,6 +52,7 @@ async fn fill(
         return Ok(None);
     };
     let made = directory.path().join(FOLDER);
+    let keys = restore.keys()?;
     let (fetched, file) = match cancel.unless(Source::find(restore)).await? {
         Source::Nothing => return Ok(None),
         Source::File(file) => (Ok(None), Some(file)),
@@ -63,7 +64,7 @@ async fn fill(
     let config = config.clone();
     let begun = blocking(move || {
         let fetched =
-            file.map_or(Ok(()), |file| initialize::prepare(&made, &file, None)).and(fetched);
+            file.map_or(Ok(()), |file| initialize::prepare(&made, &file, &keys, None)).and(fetched);
         let (restored, origin) = match fetched {
             Ok(fetched) => fetched.unzip(),
             Err(e) => return initialize::remove(&made).and(Err(e)),

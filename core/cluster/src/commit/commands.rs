@@ -1,4 +1,5 @@
-//! Appends the commands that change locks, tokens and feeds. The replicas decide their results.
+//! Appends the commands that change locks, tokens, feeds and the backup key. The replicas decide
+//! their results.
 
 use std::sync::Arc;
 
@@ -84,7 +85,7 @@ fn changed_by(action: &Action, id: RequestId) -> Result<Vec<Subject>> {
         Action::TakeLock(claim) | Action::ReleaseLock(claim) => {
             vec![Subject::Lock(claim.name.clone())]
         }
-        Action::RenewLock(_) | Action::ResumeFeed(_) => Vec::new(),
+        Action::RenewLock(_) | Action::ResumeFeed(_) | Action::RotateBackupKey(_) => Vec::new(),
         Action::IssueToken(token) => vec![Subject::Token(token.name.clone())],
         Action::RevokeToken(name) => vec![Subject::Token(name.clone())],
         Action::CreateFeed(feed) => {

@@ -173,6 +173,7 @@ fn backups_to_proto(backups: &Backups) -> proto::BackupOptions {
         url: backups.url.clone(),
         options: map_to_proto(&backups.options),
         key: backups.key.clone(),
+        old_keys: backups.old_keys.clone(),
         interval_ns: nanoseconds(backups.interval),
         continuous_ns: nanoseconds(backups.continuous),
         keep: backups.keep,
@@ -187,6 +188,7 @@ fn backups_from_proto(backups: proto::BackupOptions) -> Backups {
         url: backups.url,
         options: map_from_proto(backups.options),
         key: backups.key,
+        old_keys: backups.old_keys,
         interval: Duration::from_nanos(backups.interval_ns),
         continuous: Duration::from_nanos(backups.continuous_ns),
         keep: backups.keep,
@@ -241,6 +243,7 @@ mod tests {
         let backups = Backups {
             options: [("region".into(), "north".into())].into(),
             key: Some("the key of the backups".into()),
+            old_keys: vec!["an old key of the backups".into()],
             interval: Duration::from_secs(70),
             compress: false,
             ..Backups::new("s3://bucket")

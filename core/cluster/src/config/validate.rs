@@ -293,10 +293,18 @@ impl Config {
             Security::Certificates { ca, cert, key } => (None, Some([ca, cert, key])),
         };
         // The `Debug` output of `Backups` omits these fields.
-        let backups = self
-            .backups
-            .as_ref()
-            .map(|b| (b, &b.url, &b.options, &b.key, b.only_if_changed, b.timestamped, b.compress));
+        let backups = self.backups.as_ref().map(|b| {
+            (
+                b,
+                &b.url,
+                &b.options,
+                &b.key,
+                &b.old_keys,
+                b.only_if_changed,
+                b.timestamped,
+                b.compress,
+            )
+        });
         vec![
             ("secret", digest(&secret)),
             ("accepted_secrets", digest(&self.accepted_secrets.0)),

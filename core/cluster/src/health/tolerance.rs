@@ -47,10 +47,11 @@ impl Tolerance {
         let voters = self.0.iter().find(|voters| voters.spare() == 0)?;
         let reason = match (&voters.working[..], &voters.failed[..], waiting) {
             (_, [_, ..], _) => format!(
-                "of {} voters, these are unreachable, slow or unable to apply writes: {}. Start or \
-                 repair them, or replace and remove those that are lost",
-                voters.len(),
-                voters.failed.join(", ")
+                "these voters are unreachable, slow or unable to apply writes: {} ({} of {}). \
+                 Start or repair them, or replace and remove those that are lost",
+                voters.failed.join(", "),
+                voters.failed.len(),
+                voters.len()
             ),
             ([only], _, [_, ..]) => format!(
                 "{only} is the only voter, and {} will not vote until three nodes are running \

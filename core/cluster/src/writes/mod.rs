@@ -148,7 +148,7 @@ impl Writes {
         ids.into_iter().map(|id| id.and_then(|_| next())).collect()
     }
 
-    /// Changes a lock, token or feed exactly once. The only result has the log index.
+    /// Applies `action` to the system database exactly once. The only result has the log index.
     ///
     /// # Errors
     /// The action's own; otherwise as [`Writes::execute`].

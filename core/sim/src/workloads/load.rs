@@ -49,7 +49,7 @@ async fn reload(client: &Client) -> Option<()> {
         Err(error) => broken!("a backup cannot be read: {error}"),
     }
     client::random_pause().await;
-    let options = LoadOptions { timeout: Some(client::timeout()), cancel: None };
+    let options = LoadOptions { timeout: Some(client::timeout()), ..LoadOptions::default() };
     client.call("load", client.node.load(&path, options)).await.ok()?;
     world().count("loads");
     Some(())

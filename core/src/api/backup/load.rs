@@ -1,16 +1,18 @@
 //! [`Database::load`](crate::Database::load): checks a private copy of the file, and then replaces the
 //! pages of the database with it in one transaction.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorumlite_archive::Keys;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::{absolute, files};
-use quorumlite_cluster::backup::file::gzip::with_decompressed;
+use quorumlite_cluster::backup::file::{is_encrypted, with_decompressed, with_decrypted};
 use quorumlite_cluster::load_receipt;
 use quorumlite_sqlite::{Connection, Limits, integrity_check};
 
@@ -21,12 +23,23 @@ use crate::backend::Backend;
 use crate::options::ReadOptions;
 
 /// The options of a load.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 pub struct LoadOptions {
     /// The timeout of each step; the node's if unset. The load as a whole has no time limit.
     pub timeout: Option<Duration>,
     /// Cancels the load until its commit begins. Dropping the future does the same.
     pub cancel: Option<Cancel>,
+    /// The key of an encrypted backup. With a key, a file that is not encrypted is refused.
+    pub key: Option<String>,
+}
+
+impl fmt::Debug for LoadOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LoadOptions")
+            .field("timeout", &self.timeout)
+            .field("key", &self.key.as_ref().map(|_| ".."))
+            .finish_non_exhaustive()
+    }
 }
 
 /// See [`Database::load`](crate::Database::load).
@@ -36,6 +49,7 @@ pub(crate) fn load(
     options: LoadOptions,
 ) -> Boxed<'_, Result<BackupSummary>> {
     boxed(async move {
+        let keys = Keys::new(options.key.as_deref(), &[])?;
         let cancel = node.cancel_with(&options.cancel);
         let timeout = options.timeout;
         let read = ReadOptions {
@@ -53,7 +67,7 @@ pub(crate) fn load(
         let own = node.clone();
         let limits = Limits { cancel, ..Limits::none() };
         let (index, bytes) = blocking(move || {
-            (replace(&own, &absolute(path), is_new, timeout, limits), in_flight).0
+            (replace(&own, &absolute(path), &keys, is_new, timeout, limits), in_flight).0
         })
         .await?;
         Ok(BackupSummary { index, bytes, warnings: log_load_warnings(node).await })
@@ -64,6 +78,7 @@ pub(crate) fn load(
 fn replace(
     node: &Backend,
     file: &Path,
+    keys: &Keys,
     is_new: bool,
     timeout: Option<Duration>,
     mut limits: Limits,
@@ -71,7 +86,11 @@ fn replace(
     let folder = Scratch::new(node)?;
     let sql = node.sql();
     let path = folder.path().join("copy");
-    let mut copy = with_decompressed(file, folder.path(), &limits.cancel, |file| {
+    // Anyone who can replace the file could have forged a plain one.
+    if keys.newest().is_some() && file.is_file() && !is_encrypted(file) {
+        return Err(unusable(file, "it is not encrypted: leave the key out, if that is expected"));
+    }
+    let check = |file: &Path| {
         checked_copy(file, &path, &limits).map_err(|error| match error.code() {
             ErrorCode::BackupFailed | ErrorCode::ConfigLoad => error,
             _ => limits
@@ -79,6 +98,9 @@ fn replace(
                 .reason()
                 .unwrap_or_else(|| unusable(file, error.message()).with_source(error)),
         })
+    };
+    let mut copy = with_decrypted(file, keys, folder.path(), &limits.cancel, |file| {
+        with_decompressed(file, folder.path(), &limits.cancel, check)
     })?;
     let database = if is_new { None } else { open_if_readable(node, timeout, &limits)? };
     let Some(mut database) = database else {

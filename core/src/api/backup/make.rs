@@ -1,18 +1,22 @@
 //! [`Database::backup`](crate::Database::backup).
 
+use std::fmt;
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 
+use quorumlite_archive::Keys;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
+use quorumlite_cluster::backup::file::encrypt_file;
 use quorumlite_cluster::backup::file::gzip::compress_file;
 use quorumlite_cluster::backup::file::target::{Target, ThrottledFile};
 use quorumlite_sqlite::{Connection, Limits, quick_check};
 
+use super::scratch::Scratch;
 use crate::backend::Backend;
 use crate::options::ReadOptions;
 
@@ -33,7 +37,7 @@ quorumlite_base::enum_names!(BackupFormat, ConfigInvalid, "backup format" {
 });
 
 /// The options of a backup.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 pub struct BackupOptions {
     /// The file format; a SQLite file by default.
     pub format: BackupFormat,
@@ -52,6 +56,23 @@ pub struct BackupOptions {
     pub after: u64,
     /// Cancels the backup. Dropping the future does the same.
     pub cancel: Option<Cancel>,
+    /// Encrypts the backup with this key, a random string of at least 16 bytes. Only `load` and
+    /// `restore` can read the result, and they need the same key.
+    pub key: Option<String>,
+}
+
+impl fmt::Debug for BackupOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BackupOptions")
+            .field("format", &self.format)
+            .field("overwrite", &self.overwrite)
+            .field("vacuum", &self.vacuum)
+            .field("compress", &self.compress)
+            .field("tables", &self.tables)
+            .field("after", &self.after)
+            .field("key", &self.key.as_ref().map(|_| ".."))
+            .finish_non_exhaustive()
+    }
 }
 
 /// The result of a backup or load.
@@ -68,10 +89,11 @@ pub struct BackupSummary {
 /// The progress of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BackupProgress {
-    /// `copy`, `vacuum`, `check`, `dump` or `compress`. The stages that are needed run in this
-    /// order.
+    /// `copy`, `vacuum`, `check`, `dump`, `compress` or `encrypt`. The stages that are needed run in
+    /// this order.
     pub stage: &'static str,
-    /// Bytes processed in this stage. Only `copy` and `compress` report partial progress.
+    /// Bytes processed in this stage. Only `copy`, `compress` and `encrypt` report partial
+    /// progress.
     pub done: u64,
     /// Bytes that this stage reads.
     pub total: u64,
@@ -118,6 +140,7 @@ impl Job {
                 "a SQLite backup includes all tables: to select tables, use the format \"sql\"";
             return Err(Error::invalid(message));
         }
+        Keys::new(options.key.as_deref(), &[])?;
         let cancel = node.cancel_with(&options.cancel);
         let in_flight = node.writes().token();
         let read =
@@ -144,6 +167,18 @@ impl Job {
     /// Builds the backup in `folder`, and returns its path and its log index. Errors call it
     /// `name`.
     pub(super) fn produce(&self, folder: &Path, name: &Path) -> Result<(PathBuf, u64)> {
+        let Some(key) = &self.options.key else { return self.produce_plain(folder, name) };
+        // No plain text may reach the destination's disk, even in a file that is deleted again.
+        let scratch = Scratch::new(&self.node)?;
+        let (plain, index) = self.produce_plain(scratch.path(), name)?;
+        let file = folder.join("encrypted");
+        self.stage("encrypt", &plain, || {
+            encrypt_file(&plain, &file, key, &self.limits.cancel, self.progress("encrypt"))
+        })?;
+        Ok((file, index))
+    }
+
+    fn produce_plain(&self, folder: &Path, name: &Path) -> Result<(PathBuf, u64)> {
         let Job { options, limits, .. } = self;
         let mut file = folder.join("copy");
         let index = self.copy(&file)?;

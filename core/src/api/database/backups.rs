@@ -22,9 +22,9 @@ impl Database {
     ///
     /// It works on any node, even without a leader. The file is built, checked and synced in a
     /// folder beside `path`; the SQL format also needs space there for a copy of the
-    /// database.
+    /// database. With [`BackupOptions::key`], the unencrypted copy is in the data directory instead.
     ///
-    /// The result is a plain SQLite file, readable only by this user, with the same pages, rowids,
+    /// By default the result is a plain SQLite file, readable only by this user, with the same pages, rowids,
     /// `user_version` and `application_id`.
     ///
     /// ```
@@ -107,7 +107,8 @@ impl Database {
     /// Replaces **the entire database** on all nodes with a SQLite file or a SQL dump. It can
     /// be called on any node, and takes effect atomically at one log index.
     ///
-    /// The file is only read, and may be compressed with gzip. It is copied and checked before
+    /// The file is only read, and may be compressed with gzip, or encrypted by [`Database::backup`].
+    /// It is copied and checked before
     /// anything changes. Its pages then replace the database's in one transaction, which holds the
     /// write lock and goes through the log, so each node temporarily needs about four times its
     /// size in free space. Open connections carry on, and feeds record the difference. Locks,
@@ -125,7 +126,8 @@ impl Database {
     /// ```
     ///
     /// # Errors
-    /// `Config` (`CONFIG_LOAD`) if the file is unreadable or damaged, or has another text encoding.
+    /// `Config` (`CONFIG_LOAD`) if the file is unreadable or damaged, or has another key or text
+    /// encoding.
     /// Otherwise as [`Database::execute`].
     pub async fn load(
         &self,

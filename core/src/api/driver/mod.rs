@@ -9,6 +9,8 @@ mod url_value;
 pub use linger::{SharedNode, close_lingering, close_shared};
 pub(crate) use linger::{close_lingering_in, close_obstructing};
 #[doc(hidden)]
+pub use quorumlite_archive::encrypted_file::has_header as has_backup_header;
+#[doc(hidden)]
 pub use quorumlite_cluster::backup::file::AutoDecompress;
 pub use quorumlite_sqlite::{
     Pragma, Verb, first_keyword, first_statement, is_one_of, offset_in, reads_counters, tokens,

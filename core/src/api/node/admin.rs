@@ -138,6 +138,7 @@ async fn run(
         Command::DropDatabase(DropDatabase { name }) => {
             core.databases.drop_database(&name, fence, deadline).await?
         }
+        Command::RotateBackupKey(_) => core.backups.rotate_key(&core.writes, deadline).await?,
         Command::ResetClock(_) => {
             let index = membership.reset_clock(deadline).await?;
             core.replica.wait_applied(index, deadline).await?;

@@ -1,10 +1,13 @@
 //! The node's files, and its automatic backups.
 
+use std::time::Duration;
+
 use quorumlite_archive::StoredBackup;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::error::Result;
 
 use super::Node;
+use crate::ipc::protocol::admin_command::Command;
 use crate::ipc::protocol::reply::Body;
 use crate::ipc::protocol::{Empty, admin_call, unexpected};
 
@@ -26,6 +29,23 @@ impl Node {
                 _ => Err(unexpected()),
             }
         })
+    }
+
+    /// Makes this node's `key` of the option `backups` the key of the cluster's automatic backups. First
+    /// restart all members with that key, and with the previous one in `old_keys`.
+    ///
+    /// It returns when the cluster has recorded the change. The leader then encrypts all uploads with
+    /// the new key, and begins a full backup. Earlier backups still need the old key. See
+    /// docs/guides/encryption.md.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_INVALID`) if this node has no key, or a member has another one or has not
+    /// answered; `Unavailable` or `Timeout` without a quorum.
+    pub fn rotate_backup_key(
+        &self,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        self.admin(Command::RotateBackupKey(Empty {}), timeout)
     }
 
     /// Syncs this node's database files, which raises [`Status::durable_index`](crate::Status) to

@@ -60,6 +60,7 @@ pub(crate) struct Shared {
     pub tokens: watch::Sender<StoredTokens>,
     pub permissions: watch::Sender<Permissions>,
     pub feeds: Feeds,
+    pub backup_key: Mutex<Option<String>>,
     imported: Mutex<Option<String>>,
     view: Mutex<Option<StoredPatterns>>,
     pub health: Health,
@@ -95,11 +96,13 @@ impl Database {
         let permissions = file.load_named(Table::Permissions)?;
         let feeds = file.load(Table::Feeds)?;
         let imported = file.load(Table::Imported)?;
+        let backup_key = file.load(Table::BackupKey)?;
         *shared.view.lock() = file.load(Table::View)?;
         shared.rows.reset(file);
         *shared.dedup.lock() = dedup;
         *shared.keys.lock() = keys.unwrap_or_default();
         *shared.imported.lock() = imported;
+        *shared.backup_key.lock() = backup_key;
         shared.leases.reset(leases);
         shared.tokens.send_replace(tokens.into_iter().collect());
         shared.permissions.send_replace(permissions.into_iter().collect());
@@ -204,6 +207,11 @@ impl Database {
     /// The hash of the file that the cluster has imported, if any.
     pub fn imported_hash(&self) -> Option<String> {
         self.0.imported.lock().clone()
+    }
+
+    /// The fingerprint of the key of the automatic backups, if it has ever been rotated.
+    pub fn backup_key(&self) -> Option<String> {
+        self.0.backup_key.lock().clone()
     }
 
     /// The named locks.

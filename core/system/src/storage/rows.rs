@@ -18,6 +18,7 @@ const ROW_OVERHEAD: usize = 96;
 #[repr(u8)]
 pub(crate) enum Table {
     Applied = b'a',
+    BackupKey = b'b',
     Clients = b'c',
     Catalog = b'd',
     Feeds = b'f',

@@ -17,6 +17,7 @@ use crate::state::applied::Position;
 use crate::state::keys::Key;
 use crate::state::leases::ClaimResult;
 use crate::state::{catalog, keys, permissions, tokens};
+use crate::storage::rows::Table;
 
 #[derive(Debug, Clone)]
 pub struct Entry {
@@ -174,6 +175,11 @@ impl Writer {
                 let mut revoked = Ok(());
                 shared.tokens.send_modify(|all| revoked = tokens::revoke(rows, all, &name));
                 revoked.map(no_rows)
+            }
+            Action::RotateBackupKey(fingerprint) => {
+                rows.put(Table::BackupKey.key(&[]), &fingerprint);
+                *shared.backup_key.lock() = Some(fingerprint);
+                Ok(Rows::default())
             }
             Action::CreateFeed(feed) => {
                 feeds.create(rows, feed, records.unwrap_or_default(), at).map(no_rows)

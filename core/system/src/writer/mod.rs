@@ -102,6 +102,14 @@ impl Writer {
         });
     }
 
+    /// Lets a restored cluster choose its own backup key. The old cluster may have retired this one
+    /// after the backup.
+    pub fn forget_backup_key(&mut self) {
+        let shared = &self.database.0;
+        shared.rows.delete(Table::BackupKey.key(&[]));
+        *shared.backup_key.lock() = None;
+    }
+
     /// Sets the feature versions that this build supports.
     ///
     /// # Errors

@@ -1,7 +1,9 @@
-//! Backup files on the local disk: atomic creation and gzip compression.
+//! Backup files on the local disk: atomic creation, gzip compression and encryption.
 
+mod encryption;
 pub mod gzip;
 pub mod target;
 
+pub use encryption::{encrypt_file, is_encrypted, with_decrypted};
 pub use gzip::{AutoDecompress, with_decompressed};
 pub use target::{Target, ThrottledFile};

@@ -31,12 +31,12 @@ internal suspend fun runBackup(backup: NativeBackup, to: OutputStream?, progress
 }
 
 /** Copies [from] into [upload], loads it, and closes the upload. */
-internal suspend fun runUpload(upload: NativeUpload, from: InputStream): BackupSummary {
+internal suspend fun runUpload(upload: NativeUpload, from: InputStream, key: String?): BackupSummary {
     try {
         val buffer = ByteArray(CHUNK_BYTES)
         while (true) {
             val count = runInterruptible(Dispatchers.IO) { from.read(buffer) }
-            if (count < 0) return cancellable { upload.finish(it) }.toPublic()
+            if (count < 0) return cancellable { upload.finish(key, it) }.toPublic()
             val chunk = buffer.copyOf(count)
             detachable { upload.add(chunk) }
         }

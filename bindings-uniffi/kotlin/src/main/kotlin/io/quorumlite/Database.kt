@@ -319,19 +319,23 @@ public open class Database internal constructor(internal val native: NativeNode,
      * node.load("backup.db")
      * ```
      *
-     * @throws QuorumliteException.Config if the file is unreadable or damaged (`CONFIG_LOAD`).
+     * @param key is that of an encrypted backup. With it, any other file is refused.
+     * @throws QuorumliteException.Config if the file is unreadable or damaged, or has another key (`CONFIG_LOAD`).
      * @throws QuorumliteException as for [execute].
      */
-    public suspend fun load(path: String): BackupSummary {
+    public suspend fun load(path: String, key: String? = null): BackupSummary {
         val handle = openForWrite()
-        return cancellable { handle.load(path(path, "path"), it) }.toPublic()
+        return cancellable { handle.load(path(path, "path"), key?.let { text(it, "key") }, it) }.toPublic()
     }
 
     /**
      * Loads an SQLite file from a stream, which may block and is left open. The stream is first
      * copied to the data directory, so a read error changes nothing.
      */
-    public suspend fun load(from: InputStream): BackupSummary = runUpload(openForWrite().beginLoad(), from)
+    public suspend fun load(from: InputStream, key: String? = null): BackupSummary {
+        val checkedKey = key?.let { text(it, "key") }
+        return runUpload(openForWrite().beginLoad(), from, checkedKey)
+    }
 
     /**
      * Creates the feed [name], which records each later change until it is acknowledged. Does nothing if the

@@ -417,7 +417,10 @@ public data class Backups(
      * They override the environment (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
      */
     val options: Map<String, String> = emptyMap(),
-    /** The encryption key: a random string of at least 16 bytes. A restore needs the same key. */
+    /**
+     * The encryption key: a random string of at least 16 bytes. A restore needs the same key. A
+     * new key takes effect with `Node.rotateBackupKey`.
+     */
     val key: String? = null,
     /** The time between full backups: one hour by default, at most one day. */
     val interval: Duration? = null,
@@ -434,6 +437,8 @@ public data class Backups(
     val timestamped: Boolean = true,
     /** Compress with LZ4. True by default. */
     val compress: Boolean = true,
+    /** The previous values of `key`. With them, backups continue until a new key takes effect. */
+    val oldKeys: List<String> = emptyList(),
 ) {
     /** Omits secrets, so that they cannot reach a log. */
     override fun toString(): String = "Backups(...)"
@@ -449,6 +454,7 @@ internal fun Backups.toNative() = io.quorumlite.ffi.Backups(
     onlyIfChanged = onlyIfChanged,
     timestamped = timestamped,
     compress = compress,
+    oldKeys = oldKeys.let { addresses(it, "oldKeys") },
 )
 
 /**
@@ -456,7 +462,10 @@ internal fun Backups.toNative() = io.quorumlite.ffi.Backups(
  * `docs/guides/backups.md`.
  */
 public data class Restore @JvmOverloads constructor(
-    /** The same as `Backups.url`, or the path of a single full backup or of a SQLite file. */
+    /**
+     * The same as `Backups.url`, or the path of a single full backup, of a SQLite file, or of
+     * another file that `backup` has written.
+     */
     val url: String,
     /** The store options, as for `Backups.options`. */
     val options: Map<String, String> = emptyMap(),
@@ -473,6 +482,8 @@ public data class Restore @JvmOverloads constructor(
      * is an error.
      */
     val orEmpty: Boolean = false,
+    /** Further keys to try, for the backups that were made before `key` took effect. */
+    val oldKeys: List<String> = emptyList(),
 ) {
     /** Omits secrets, so that they cannot reach a log. */
     override fun toString(): String = "Restore(...)"
@@ -486,6 +497,7 @@ internal fun Restore.toNative() = io.quorumlite.ffi.Restore(
     toTime = toTime?.toNative(),
     cluster = cluster?.let { text(it, "cluster") },
     orEmpty = orEmpty,
+    oldKeys = oldKeys.let { addresses(it, "oldKeys") },
 )
 
 internal fun readOptions(
@@ -554,12 +566,14 @@ internal fun backupOptions(
     vacuum: Boolean? = null,
     compress: Boolean? = null,
     after: Long? = null,
+    key: String? = null,
 ) = io.quorumlite.ffi.BackupOptions(
     format = format?.toNative(),
     overwrite = overwrite,
     vacuum = vacuum,
     compress = compress,
     after = after?.let { logIndex(it, "after") },
+    key = key?.let { text(it, "key") },
 )
 
 /** The state of a node and its cluster at one moment, as that node sees it. */
@@ -1176,11 +1190,14 @@ internal fun io.quorumlite.ffi.BackupSummary.toPublic() = BackupSummary(
 /** The progress of a backup. */
 public data class BackupProgress(
     /**
-     * `copy`, `vacuum`, `check`, `dump` or `compress`. The stages that are needed run in this
-     * order.
+     * `copy`, `vacuum`, `check`, `dump`, `compress` or `encrypt`. The stages that are needed
+     * run in this order.
      */
     val stage: String,
-    /** Bytes processed in this stage. Only `copy` and `compress` report partial progress. */
+    /**
+     * Bytes processed in this stage. Only `copy`, `compress` and `encrypt` report partial
+     * progress.
+     */
     val done: Long,
     /** Bytes that this stage reads. */
     val total: Long,

@@ -193,6 +193,23 @@ public abstract class NodeVerbs internal constructor(node: NativeNode) : Databas
     }
 
     /**
+     * Makes this node's `key` of the option `backups` the key of the cluster's automatic
+     * backups. First restart all members with that key, and with the previous one in `oldKeys`.
+     *
+     * It returns when the cluster has recorded the change. The leader then encrypts all uploads
+     * with the new key, and begins a full backup. Earlier backups still need the old key. See
+     * docs/guides/encryption.md.
+     *
+     * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) if this node
+     * has no key, or a member has another one or has not answered;
+     * [QuorumliteException.Unavailable] or [QuorumliteException.Timeout] without a quorum.
+     */
+    public suspend fun rotateBackupKey(timeout: Duration? = null): Unit {
+        val _timeout = seconds(timeout, "timeout")
+        return call { it.rotateBackupKey(_timeout) }
+    }
+
+    /**
      * Returns a value for the option `Config.token`, with which one device can replicate
      * `databases`, and learns nothing about others. By default that is only the database that
      * this node was opened with. In a name, `*` stands for any text, and never matches `main`.

@@ -166,6 +166,21 @@ internal class SessionTest {
     }
 
     @Test
+    fun `an encrypted backup loads only with its key`() = withTable { node ->
+        val key = "the key of this backup"
+        val file = java.io.File.createTempFile("encrypted", null).apply { deleteOnExit() }
+        node.execute("INSERT INTO t(v) VALUES (1)")
+        node.backup(file.path, overwrite = true, key = key)
+        node.execute("DELETE FROM t")
+        assertEquals("CONFIG_LOAD", thrown<QuorumliteException.Config> { node.load(file.path) }.code)
+        node.load(file.path, key)
+        assertEquals(1L, count(node))
+        node.execute("DELETE FROM t")
+        file.inputStream().use { node.load(it, key) }
+        assertEquals(1L, count(node))
+    }
+
+    @Test
     fun `backup and load through streams`() = withTable { node ->
         val index = node.execute("INSERT INTO t(v) VALUES (randomblob(1500000))").index
         val (out, updates) = ByteArrayOutputStream() to mutableListOf<BackupProgress>()

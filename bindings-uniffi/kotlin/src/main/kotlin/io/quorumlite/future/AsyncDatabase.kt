@@ -173,7 +173,7 @@ public open class AsyncDatabase(private val database: Database) {
      */
     @JvmOverloads
     public fun backup(path: String, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
-        calls.promise { database.backup(path, options.format, options.overwrite, options.vacuum, options.compress, options.after, { options.progress?.accept(it) }) }
+        calls.promise { database.backup(path, options.format, options.overwrite, options.vacuum, options.compress, options.after, options.key, { options.progress?.accept(it) }) }
 
     /**
      * Writes a backup to a stream, which may block, and is flushed and left open. The backup is
@@ -182,12 +182,13 @@ public open class AsyncDatabase(private val database: Database) {
      * `VACUUM` on the copy to remove free pages. This needs disk space for two copies. @param
      * compress Compresses with gzip. `Database.load`, `Config.importFile` and
      * `Database.executeScriptFile` accept compressed files. @param after Waits until this log
-     * index is applied, for example that of a write made on another node. See
-     * [Database.backup].
+     * index is applied, for example that of a write made on another node. @param key Encrypts
+     * the backup with this key, a random string of at least 16 bytes. Only `load` and `restore`
+     * can read the result, and they need the same key. See [Database.backup].
      */
     @JvmOverloads
     public fun backup(to: OutputStream, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
-        calls.promise { database.backup(to, options.format, options.vacuum, options.compress, options.after, { options.progress?.accept(it) }) }
+        calls.promise { database.backup(to, options.format, options.vacuum, options.compress, options.after, options.key, { options.progress?.accept(it) }) }
 
     /**
      * Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.
@@ -252,15 +253,17 @@ public open class AsyncDatabase(private val database: Database) {
      * node.load("backup.db").join();
      * ```
      */
-    public fun load(path: String): CompletableFuture<BackupSummary> =
-        calls.promise { database.load(path) }
+    @JvmOverloads
+    public fun load(path: String, key: String? = null): CompletableFuture<BackupSummary> =
+        calls.promise { database.load(path, key) }
 
     /**
      * Loads an SQLite file from a stream, which may block and is left open. The stream is first
      * copied to the data directory, so a read error changes nothing. See [Database.load].
      */
-    public fun load(from: InputStream): CompletableFuture<BackupSummary> =
-        calls.promise { database.load(from) }
+    @JvmOverloads
+    public fun load(from: InputStream, key: String? = null): CompletableFuture<BackupSummary> =
+        calls.promise { database.load(from, key) }
 
     /**
      * Creates the feed [name], which records each later change until it is acknowledged. Does

@@ -128,6 +128,15 @@ public class AsyncNode(private val node: Node) : AsyncDatabase(node), AutoClosea
         calls.promise { node.members() }
 
     /**
+     * Makes this node's `key` of the option `backups` the key of the cluster's automatic
+     * backups. First restart all members with that key, and with the previous one in `oldKeys`.
+     * See [Node.rotateBackupKey].
+     */
+    @JvmOverloads
+    public fun rotateBackupKey(timeout: Duration? = null): CompletableFuture<Void?> =
+        calls.completion { node.rotateBackupKey(timeout.toKotlin()) }
+
+    /**
      * Returns a value for the option `Config.token`, with which one device can replicate
      * `databases`, and learns nothing about others. By default that is only the database that
      * this node was opened with. In a name, `*` stands for any text, and never matches `main`.

@@ -263,47 +263,55 @@ public class BackupOptions private constructor(
     internal val vacuum: Boolean,
     internal val compress: Boolean,
     internal val after: Long?,
+    internal val key: String?,
     internal val progress: Consumer<BackupProgress>?,
 ) {
     /** The default options. */
-    public constructor() : this(null, false, false, false, null, null)
+    public constructor() : this(null, false, false, false, null, null, null)
 
     /** Sets `format`: The file format; a SQLite file by default. */
     public fun format(format: BackupFormat): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
 
     /**
      * Sets `overwrite`: Atomically replaces an existing file. Without this, an existing file is
      * an error.
      */
     public fun overwrite(overwrite: Boolean): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
 
     /**
      * Sets `vacuum`: Runs `VACUUM` on the copy to remove free pages. This needs disk space for
      * two copies.
      */
     public fun vacuum(vacuum: Boolean): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
 
     /**
      * Sets `compress`: Compresses with gzip. `Database.load`, `Config.importFile` and
      * `Database.executeScriptFile` accept compressed files.
      */
     public fun compress(compress: Boolean): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
 
     /**
      * Sets `after`: Waits until this log index is applied, for example that of a write made on
      * another node.
      */
     public fun after(after: Long): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
+
+    /**
+     * Sets `key`: Encrypts the backup with this key, a random string of at least 16 bytes. Only
+     * `load` and `restore` can read the result, and they need the same key.
+     */
+    public fun key(key: String): BackupOptions =
+        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
 
     /**
      * Sets `progress`: is called periodically, and must not block. An exception from it aborts
      * the backup.
      */
     public fun progress(progress: Consumer<BackupProgress>): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
 }
