@@ -1,4 +1,4 @@
-"""Runs the programs of the top-level README."""
+"""Runs the programs of the top-level README, and compares its Kotlin with the Android example."""
 
 from __future__ import annotations
 
@@ -12,8 +12,20 @@ from pathlib import Path
 README = Path(__file__).resolve().parents[2] / "README.md"
 
 
-def programs() -> list[str]:
-    return re.findall(r"^```python\n(.*?)^```$", README.read_text("utf-8"), re.M | re.S)
+def programs(language: str = "python") -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```$", README.read_text("utf-8"), re.M | re.S)
+
+
+def unindented(code: str) -> str:
+    return "".join(f"\n{line.strip()}" for line in code.splitlines()) + "\n"
+
+
+def test_kotlin_is_from_the_android_example() -> None:
+    """`make package-check-mobile` compiles and runs that example."""
+    example = README.parent / "examples/android/src/main/kotlin/TodoStore.kt"
+    (block,) = programs("kotlin")
+    for excerpt in block.split("\n\n"):
+        assert unindented(excerpt) in unindented(example.read_text("utf-8"))
 
 
 def test_first_program(tmp_path: Path) -> None:

@@ -46,7 +46,8 @@ class TodoStore private constructor(val node: Node) : AutoCloseable by node {
         /** Only the first call needs the network. The token names the user's database, which the servers create. */
         suspend fun open(directory: String, servers: List<String>, token: String): TodoStore {
             val config = Config(directory, role = Role.LEARNER, join = servers, token = token, offlineWrites = true)
-            return TodoStore(Quorumlite.open(config))
+            val node = Quorumlite.open(config)
+            return TodoStore(node)
         }
     }
 }
