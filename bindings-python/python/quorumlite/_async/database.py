@@ -562,6 +562,6 @@ def _completed(result: _T) -> _T:
     if isinstance(result, CoroutineType):
         result.close()
         raise TypeError(
-            "the function has returned a coroutine: await it there, with a node of quorumlite.aio"
+            "the function has returned a coroutine that was not awaited: use quorumlite.aio for it"
         )
     return result
