@@ -612,7 +612,7 @@ error_codes! {
         /// The device's token was revoked or replaced, has expired, or does not match the contacted
         /// cluster. Local reads still work.
         ///
-        /// Check `join`, or open the device with a new token.
+        /// Check `join`, or pass a new token to `set_token` or `open`.
         ForbiddenToken = "FORBIDDEN_TOKEN",
 
         /// The device's token does not allow this call or statement.
