@@ -333,15 +333,17 @@ def test_an_existing_database_does_not_start_beside_another_cluster(site: Site, 
     site.kill("n2")
     site.start(3, **options)
     eventually(lambda: len(read_key(site, key)["initial"]) == 2)
-    site.start(1, start_timeout=1, **options)
-    site.wait_for(1, "are forming a cluster without it")
-    assert site.processes["n1"].wait(HANG) == 3
+    site.start(1, **options)
+    site.wait_for(1, "are forming a cluster without this machine")
+    assert site.processes["n1"].wait(HANG) == 2
 
     site.start(2, **options)
     site.cluster_of(2, 3)
+    site.kill("n2")
+    site.kill("n3")
     site.start(1, **options)
+    site.wait_for(1, "belongs to another cluster")
     assert site.processes["n1"].wait(HANG) == 2
-    assert " is ready at " not in site.output("n1")
 
 
 def test_a_machine_without_credentials_says_so(site: Site, key: str) -> None:

@@ -205,8 +205,9 @@ export class NodeVerbs extends Database {
    * with the new key, and begins a full backup. Earlier backups still need the old key. See
    * docs/guides/encryption.md.
    *
-   * @throws {@link QuorumliteError} `Config` (`CONFIG_INVALID`) if this node has no key, or a
-   * member has another one or has not answered; `Unavailable` or `Timeout` without a quorum.
+   * @throws {@link QuorumliteError} `Config` (`CONFIG_INVALID`) if this node has no key or the
+   * one that is in use already, or a member is not known to have it; `Unavailable` or `Timeout`
+   * without a quorum.
    */
   async rotateBackupKey(options?: types.CallOptions): Promise<void> {
     const o = check.options(options, "rotateBackupKey", ['timeoutMs', 'signal']);

@@ -129,15 +129,15 @@ impl Restore {
 /// `CONFIG_RESTORE`, `CONFIG_INVALID`, `CORRUPTION_BACKUP`; store and disk errors; cancellation.
 pub async fn fetch(
     archive: &Archive,
-    catalog: Catalog,
+    all: Catalog,
     restore: &Restore,
     dir: &Path,
     cancel: &Cancel,
 ) -> Result<(Restored, Marker)> {
-    let supersedes = catalog.last_activity();
-    let (mut catalog, goal) = catalog.select(restore.cluster.as_deref(), restore.goal())?;
+    let supersedes = all.last_activity();
+    let (mut catalog, goal) = all.select(restore.cluster.as_deref(), restore.goal())?;
     let mut plan: Vec<Object> = catalog.plan(goal)?.into_iter().cloned().collect();
-    let Point { index, time, .. } = loop {
+    let end @ Point { index, time, .. } = loop {
         let error = match download(archive, plan.clone(), goal, dir, cancel).await {
             Ok(end) => break end,
             Err(error) => error,
@@ -160,7 +160,7 @@ pub async fn fetch(
         supersedes,
         time: microseconds(env::wall_clock()),
     };
-    let missing_since = catalog.missing_after(index).filter(|since| match goal {
+    let missing_since = all.missing_after(&cluster_id, end).filter(|since| match restore.goal() {
         Goal::Latest => true,
         Goal::Index(_) => false,
         Goal::Time(time) => *since <= time,

@@ -11,7 +11,7 @@ use quorumlite_base::error::{Error, Result};
 
 use crate::catalog::{Catalog, Goal};
 use crate::marker::{Marker, Reason, are_related};
-use crate::name::{Name, timestamp};
+use crate::name::{Name, Point, timestamp};
 use crate::options::not_restored;
 
 impl Catalog {
@@ -65,11 +65,18 @@ impl Catalog {
         self.copies(id).map(claim).filter(|claim| !self.markers.contains(claim)).collect()
     }
 
-    /// The time of the first write after `index` that the members have marked as missing.
-    pub(crate) fn missing_after(&self, index: u64) -> Option<u64> {
-        let missing =
-            self.markers.iter().filter(|m| m.reason == Reason::Missing && m.index > index);
-        missing.map(|marker| marker.time).min()
+    /// The time of the first write after the point `end` of timeline `id` that the members have
+    /// marked as missing. It may be that of a restored cluster which has never made a backup.
+    pub(crate) fn missing_after(&self, id: &str, end: Point) -> Option<u64> {
+        let is_later = |marker: &&Marker| {
+            if marker.timeline == id {
+                return marker.index > end.index;
+            }
+            let has_base = self.names(&marker.timeline).any(|name| name.made().is_some());
+            are_related(&marker.timeline, id) && !has_base && marker.time > end.time
+        };
+        let missing = self.markers.iter().filter(|marker| marker.reason == Reason::Missing);
+        missing.filter(is_later).map(|marker| marker.time).min()
     }
 
     /// The latest time in any timeline.

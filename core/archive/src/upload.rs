@@ -133,9 +133,20 @@ impl Archive {
         })
     }
 
-    /// The key of the newest base of `catalog` that has a header which this version can read.
-    pub async fn newest_key(&self, catalog: &Catalog) -> Result<Option<StoredKey>> {
-        for base in catalog.bases().rev() {
+    /// The key of the base that a new one in `timeline` would supersede. That is the newest in its
+    /// `catalog`, or else in its family, as after a restore. Unreadable headers are skipped.
+    pub async fn newest_key(&self, timeline: &str, catalog: &Catalog) -> Result<Option<StoredKey>> {
+        if let Some(key) = self.key_of_last(catalog.bases().collect()).await? {
+            return Ok(Some(key));
+        }
+        let family = self.family(timeline).await?;
+        let mut bases: Vec<_> = family.bases().collect();
+        bases.sort_by_key(|base| base.name.made());
+        self.key_of_last(bases).await
+    }
+
+    async fn key_of_last(&self, bases: Vec<&Object>) -> Result<Option<StoredKey>> {
+        for base in bases.into_iter().rev() {
             if let Some(key) = self.key_of(base).await? {
                 return Ok(Some(key));
             }

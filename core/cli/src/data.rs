@@ -180,15 +180,15 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     }
     // Open the file first, because opening the node creates a directory.
     let (head, content) = open_content(&args.file)?;
-    if has_backup_header(&head) {
-        let key = required_key(&args.node, &format!("{} is encrypted", args.file.display()))?;
-        return load_database(args, Some(content), Some(key), json);
-    }
-    let is_database = head == DATABASE;
+    // The variable may be set only for the node's automatic backups, so it refuses no plain file.
+    let needs_key = has_backup_header(&head) || args.node.stores.has_only_key_file();
+    let reason = format!("{} is encrypted", args.file.display());
+    let key = needs_key.then(|| required_key(&args.node, &reason)).transpose()?;
+    let is_database = needs_key || head == DATABASE;
     if is_database || args.replace {
         // A pipe cannot be read again. Text is streamed too, because an empty stream is refused.
         let is_file = is_database && args.file != Path::new(STANDARD) && args.file.is_file();
-        return load_database(args, (!is_file).then_some(content), None, json);
+        return load_database(args, (!is_file).then_some(content), key, json);
     }
     let connection = NodeConnection::new(&args.dir, &args.node)?;
     let done = connection.once(async |node| {
@@ -227,10 +227,16 @@ fn load_database(
         && args.database.name.is_none();
     if is_new && stream.is_none() {
         // If this fails, the directory stays empty.
-        args.node.flags.import_file = Some(args.file.clone());
+        if key.is_some() {
+            let restore = args.node.stores.latest(&args.file.to_string_lossy())?;
+            args.node.stores.requested = Some(restore);
+        } else {
+            args.node.flags.import_file = Some(args.file.clone());
+        }
         let opened = async |node: &Node| {
             // `import_file` skips a database without tables, which may still have a `user_version`.
-            if node.query("SELECT 1 FROM sqlite_schema LIMIT 1", ()).await?.is_empty() {
+            let is_empty = node.query("SELECT 1 FROM sqlite_schema LIMIT 1", ()).await?.is_empty();
+            if is_empty && key.is_none() {
                 node.load(&args.file, LoadOptions::default()).await?;
             }
             print_load_warnings(node.load_warnings().await, json);

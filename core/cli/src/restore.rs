@@ -59,8 +59,7 @@ pub struct VerifyArgs {
 pub fn rotate_key(args: NodeArgs, json: bool) -> Result<(), Failure> {
     let rotate = async |node: &Node| Ok(node.rotate_backup_key(None).await?);
     NodeConnection::existing(&args.dir, &args.node)?.once(rotate)?;
-    let text =
-        "the backups now use the new key. Keep the old one until the older backups have expired";
+    let text = "the backups now use the new key. Keep the old one for as long as any backup has it";
     Ok(print_result(json, json!({ "rotated": true }), text)?)
 }
 

@@ -73,6 +73,11 @@ impl StoreOptions {
         self.restore.is_some() || self.requested.is_some()
     }
 
+    /// Whether there is a key file that is not meant for automatic backups.
+    pub fn has_only_key_file(&self) -> bool {
+        self.backup_key_file.is_some() && !self.are_given()
+    }
+
     /// Adds these options to `config`.
     ///
     /// # Errors

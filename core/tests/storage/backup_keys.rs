@@ -1,11 +1,10 @@
-//! Backup files that are encrypted with a key.
+//! Backup files that are encrypted with a key. That no plain copy reaches their disk is checked in
+//! `bindings-python/tests/test_encryption.py`.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use quorumlite::{
-    BackupFormat, BackupOptions, BackupStep, Config, ErrorCode, LoadOptions, Node, Restore,
-};
+use quorumlite::{BackupFormat, BackupOptions, Config, ErrorCode, LoadOptions, Node, Restore};
 
 use crate::stores::{backed_up, objects, open, patient, quick, run};
 
@@ -36,11 +35,6 @@ async fn has_secret(node: &Node) -> bool {
 fn reveals_secret(file: &Path) -> bool {
     let content = fs::read(file).unwrap_or_default();
     content.windows(SECRET.len()).any(|window| window == SECRET.as_bytes())
-}
-
-fn files_below(folder: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,25 +69,6 @@ async fn each_kind_of_backup_loads_and_restores_with_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_plain_copy_is_written_beside_the_backup() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = filled(dir.path()).await;
-    let outside = dir.path().join("outside");
-    fs::create_dir(&outside).unwrap();
-    let backup = node.begin_backup(Some(outside.join("backup")), encrypted());
-    let mut last_stage = "";
-    while let BackupStep::Progress(progress) = backup.next().await.unwrap() {
-        last_stage = progress.stage;
-        let plain: Vec<_> =
-            files_below(&outside).into_iter().filter(|f| reveals_secret(f)).collect();
-        assert_eq!(plain, Vec::<PathBuf>::new(), "during {last_stage}");
-    }
-    assert_eq!(last_stage, "encrypt");
-    assert_eq!(files_below(&outside), [outside.join("backup")]);
-    node.close().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_key_or_a_changed_file_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let node = filled(dir.path()).await;
@@ -120,6 +95,10 @@ async fn a_wrong_key_or_a_changed_file_changes_nothing() {
         assert!(error.message().contains(reason), "{error}");
         assert!(!has_secret(&node).await);
     }
+    let restore = Restore { key: Some(KEY.to_owned()), ..Restore::new(file.to_str().unwrap()) };
+    let error = Node::open(patient(":memory:").restore(restore)).await.unwrap_err();
+    assert!(error.message().contains("it is not encrypted"), "{error}");
+
     fs::write(&file, whole).unwrap();
     let error =
         Node::open(Config::new(dir.path().join("new")).import_file(&file)).await.unwrap_err();

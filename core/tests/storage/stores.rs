@@ -243,6 +243,9 @@ async fn a_log_that_is_gone_or_another_key_leads_to_a_new_base() {
     node.close().await.unwrap();
     for (bases, key) in [(2, None), (3, Some(KEY.to_owned()))] {
         let node = open(dir, Backups { key: key.clone(), ..quick(dir) }).await;
+        if key.is_some() {
+            node.rotate_backup_key(None).await.unwrap();
+        }
         run(&node, "INSERT INTO t VALUES (random())").await;
         let content = backed_up(&node).await;
         node.close().await.unwrap();

@@ -1,6 +1,7 @@
 //! Automatic backups while the voters have different keys, and the rotation of the key.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use quorumlite::{Backups, Config, Node, Restore};
 
@@ -196,12 +197,104 @@ async fn backups_continue_during_a_rotation_and_the_old_key_still_restores() {
     assert!(refused.message().contains("another key"), "{refused}");
     let earlier = Restore { to_index: Some(before.index), ..restore(dir, KEY) };
     assert_eq!(restored(earlier).await.unwrap().hash, before.hash);
-    // No log index is missing between the two keys.
-    for index in before.index..=after.index {
-        let old_keys = rotating(dir).old_keys;
-        let both = Restore { to_index: Some(index), old_keys, ..restore(dir, OTHER_KEY) };
-        restored(both).await.unwrap();
+    // The new full backup might have failed.
+    std::fs::remove_file(objects(dir, "base-").pop().unwrap()).unwrap();
+    assert!(restored(restore(dir, OTHER_KEY)).await.is_err());
+    let both = Restore { old_keys: rotating(dir).old_keys, ..restore(dir, OTHER_KEY) };
+    assert_eq!(restored(both).await.unwrap().hash, after.hash);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rotation_makes_a_full_backup_whatever_the_schedule() {
+    for (continuous, timestamped) in [(Duration::ZERO, true), (Duration::from_secs(1), false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let start = async |backups| open(dir, Backups { continuous, timestamped, ..backups }).await;
+        let node = start(backups(dir, KEY)).await;
+        let has_backup = || async { node.status().unwrap().backup_age_us };
+        eventually("a full backup", has_backup).await;
+        node.close().await.unwrap();
+        let node = start(rotating(dir)).await;
+        run(&node, "CREATE TABLE t(a)").await;
+        node.rotate_backup_key(None).await.unwrap();
+        until_restored_by(OTHER_KEY, dir, &node).await;
+        node.close().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_return_to_the_old_key_makes_a_full_backup_too() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, backups(dir, KEY)).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    backed_up(&node).await;
+    node.close().await.unwrap();
+    let node = open(dir, rotating(dir)).await;
+    node.rotate_backup_key(None).await.unwrap();
+    until_restored_by(OTHER_KEY, dir, &node).await;
+    node.close().await.unwrap();
+    std::fs::remove_file(objects(dir, "base-").pop().unwrap()).unwrap();
+
+    let old_keys = OTHER_KEY.map(String::from).into_iter().collect();
+    // This node uploads nothing before the rotation.
+    let node = open(dir, backups(&dir.join("elsewhere"), KEY)).await;
+    node.rotate_backup_key(None).await.unwrap();
+    node.close().await.unwrap();
+    let node = open(dir, Backups { old_keys, ..backups(dir, KEY) }).await;
+    until_restored_by(KEY, dir, &node).await;
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn encryption_stops_only_in_another_store() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, backups(dir, KEY)).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    backed_up(&node).await;
+    node.close().await.unwrap();
+    let node = open(dir, rotating(dir)).await;
+    node.rotate_backup_key(None).await.unwrap();
+    node.close().await.unwrap();
+
+    let plain = dir.join("plain");
+    let node = open(dir, backups(&plain, None)).await;
+    until_backup_error(&node, Some("not the one of the last rotation")).await;
+    node.rotate_backup_key(None).await.unwrap();
+    until_restored_by(None, &plain, &node).await;
+    node.close().await.unwrap();
+    let node = open(dir, backups(dir, None)).await;
+    until_backup_error(&node, Some("the backups are encrypted")).await;
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_cluster_without_the_key_adds_nothing_and_a_restore_says_so() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, backups(dir, KEY)).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    backed_up(&node).await;
+    node.close().await.unwrap();
+    let before = stored_data(dir);
+
+    let address = free_address();
+    let first = member(dir, "n0", &address, &[]).restore(restore(dir, KEY));
+    let first = Node::open(first.backups(backups(dir, None))).await.unwrap();
+    let second = member(dir, "n1", &free_address(), &[&address]).backups(backups(dir, None));
+    let second = Node::open(second).await.unwrap();
+    run(&first, "INSERT INTO t VALUES (1)").await;
+    reports_the_key(&first).await;
+    eventually("a marker", || async { objects(dir, "timeline-missing").pop() }).await;
+    // A closing member makes the first backup of an empty folder.
+    second.close().await.unwrap();
+    first.close().await.unwrap();
+    assert_eq!(stored_data(dir), before);
+
+    let copy = Node::open(patient(":memory:").restore(restore(dir, KEY))).await.unwrap();
+    assert!(copy.restored().unwrap().unwrap().missing_since.is_some());
+    copy.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -254,7 +347,10 @@ async fn a_retired_key_is_not_used_even_before_the_next_full_backup() {
 async fn a_restored_cluster_does_not_return_to_the_key_of_that_time() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let node = open(dir, backups(dir, KEY)).await;
+    let node = open(dir, quick(dir)).await;
+    backed_up(&node).await;
+    node.close().await.unwrap();
+    let node = open(dir, Backups { keep: 9, ..backups(dir, KEY) }).await;
     node.rotate_backup_key(None).await.unwrap();
     run(&node, "CREATE TABLE t(a)").await;
     let before = backed_up(&node).await;
@@ -273,8 +369,16 @@ async fn a_restored_cluster_does_not_return_to_the_key_of_that_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rotation_needs_a_key() {
+async fn a_rotation_needs_a_new_key() {
     let dir = tempfile::tempdir().unwrap();
+    let encrypted = dir.path().join("encrypted");
+    let node = open(&encrypted, backups(&encrypted, KEY)).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    backed_up(&node).await;
+    let refused = node.rotate_backup_key(None).await.unwrap_err();
+    assert!(refused.message().contains("already use the key"), "{refused}");
+    node.close().await.unwrap();
+
     let without_backups = Node::open(patient(":memory:")).await.unwrap();
     for node in [without_backups, open(dir.path(), backups(dir.path(), None)).await] {
         let refused = node.rotate_backup_key(None).await.unwrap_err();
@@ -322,6 +426,8 @@ async fn the_only_voter_does_not_overrule_the_key_of_a_learner() {
     let voter = Node::open(config(OTHER_KEY)).await.unwrap();
     run(&voter, "INSERT INTO t VALUES (1)").await;
     reports_the_key(&voter).await;
+    let refused = voter.rotate_backup_key(None).await.unwrap_err();
+    assert!(refused.message().contains("n1 differs"), "{refused}");
     assert_eq!(objects(dir, "base-"), before);
     voter.close().await.unwrap();
     learner.close().await.unwrap();

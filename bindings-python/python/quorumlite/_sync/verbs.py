@@ -240,9 +240,9 @@ class NodeVerbs(Handle[_quorumlite.NativeNode]):
         Durations are in seconds.
 
         Raises:
-            Error: ``ConfigError`` (``CONFIG_INVALID``) if this node has no key, or a member has
-                another one or has not answered; ``UnavailableError`` or ``TimeoutError`` without a
-                quorum.
+            Error: ``ConfigError`` (``CONFIG_INVALID``) if this node has no key or the one that is
+                in use already, or a member is not known to have it; ``UnavailableError`` or
+                ``TimeoutError`` without a quorum.
         """
         _quorumlite.rotate_backup_key(self._native, timeout).wait()
 

@@ -547,8 +547,9 @@ extension Node {
     ///
     /// Durations are in seconds.
     ///
-    /// - Throws: `config` (`CONFIG_INVALID`) if this node has no key, or a member has another
-    /// one or has not answered; `unavailable` or `timeout` without a quorum.
+    /// - Throws: `config` (`CONFIG_INVALID`) if this node has no key or the one that is in use
+    /// already, or a member is not known to have it; `unavailable` or `timeout` without a
+    /// quorum.
     public func rotateBackupKey(timeout: TimeInterval? = nil) async throws {
         try await detachable({ [native] in try await native.rotateBackupKey(timeout: timeout) })
     }

@@ -81,31 +81,35 @@ pub async fn open(config: Config, discovery: Option<Discovery>) -> Result<Node> 
     let peers_file = PeersFile::in_dir(config.dir());
     let step = match stored_cluster_id(config.dir()) {
         Some(cluster_id) => match peers_file.load()? {
-            Some(peers) => Step::Form(peers),
-            None => {
-                let look_up = async || Ok(discovery.look_up(&address, &cluster_id).await);
-                discovery.wait_for_step(look_up, config.start_timeout).await?
-            }
+            Some(peers) => Some(Step::Form(peers)),
+            None => discovery.look_up_for_restart(&address, &cluster_id).await,
         },
         None => {
             // It is from an attempt that has ended without a cluster.
             peers_file.remove();
-            let enroll = async || discovery.enroll(&address).await;
-            discovery.wait_for_step(enroll, config.start_timeout).await?
+            Some(discovery.enroll(&address, config.start_timeout).await?)
         }
     };
     let config = match step {
-        Step::Form(peers) => {
+        Some(Step::Form(peers)) => {
             peers_file.save(&peers)?;
             config.peers(peers)
         }
-        Step::Join(members) => discovery.joining(config, members),
-        Step::Restart | Step::Wait(_) => config,
+        Some(Step::Join(members)) => discovery.joining(config, members),
+        Some(Step::Wait(_)) | None => config,
     };
     let node = Node::open(config).await.map_err(|error| discovery.advise(error))?;
     peers_file.remove();
     // A new cluster should be in the key before it has data. The task reports a failure.
-    _ = tokio::time::timeout(RESTART_TIMEOUT, discovery.update(&node)).await;
+    let updated = tokio::time::timeout(RESTART_TIMEOUT, discovery.update(&node)).await;
+    // A database that was standalone would take writes beside the cluster that it was meant to be.
+    if let Ok(Err(conflict)) = updated
+        && conflict.code() == ErrorCode::ConfigInvalid
+        && node.status()?.members.len() == 1
+    {
+        node.close().await?;
+        return Err(conflict);
+    }
     tokio::spawn(discovery.keep_current(node.clone()));
     Ok(node)
 }
@@ -117,16 +121,12 @@ impl Discovery {
         Discovery { expected: None, is_brief: true, ..self }
     }
 
-    /// Repeats `attempt` for as long as it says to wait.
-    async fn wait_for_step(
-        &self,
-        attempt: impl AsyncFn() -> Result<Step>,
-        timeout: Duration,
-    ) -> Result<Step> {
+    /// Waits until this machine can form the cluster or join it.
+    async fn enroll(&self, address: &str, timeout: Duration) -> Result<Step> {
         let began = Instant::now();
         let mut reported = String::new();
         loop {
-            let reason = match attempt().await {
+            let reason = match self.try_to_enroll(address).await {
                 Ok(Step::Wait(reason)) => reason,
                 Ok(step) => return Ok(step),
                 Err(error) if error.code() == ErrorCode::ConfigInvalid => return Err(error),
@@ -144,8 +144,7 @@ impl Discovery {
         }
     }
 
-    /// The next step of a machine without a cluster.
-    async fn enroll(&self, address: &str) -> Result<Step> {
+    async fn try_to_enroll(&self, address: &str) -> Result<Step> {
         let (mut record, version) = self.read().await?;
         let is_added = record.add(address, self.expected).map_err(|e| self.invalid(&e))?;
         if is_added && !self.registry.compare_and_set(version, &record.encode()).await? {
@@ -154,33 +153,20 @@ impl Discovery {
         Ok(record.step(address))
     }
 
-    /// The next step of a machine that has a cluster, which may be a standalone database.
-    ///
     /// A member knows the others itself, and needs the key only if they have moved. If all have, they
     /// have no leader to update the key, so each adds its own address.
-    async fn look_up(&self, address: &str, cluster_id: &str) -> Step {
-        let add = async {
+    async fn look_up_for_restart(&self, address: &str, cluster_id: &str) -> Option<Step> {
+        let look_up = async {
             loop {
                 let (mut record, version) = self.read().await.ok()?;
-                if !record.add_member(address, cluster_id)
+                if !record.add_moved_member(address, cluster_id)
                     || self.registry.compare_and_set(version, &record.encode()).await.ok()?
                 {
-                    return Some(record);
+                    return Some(record.step(address));
                 }
             }
         };
-        let Ok(Some(record)) = tokio::time::timeout(RESTART_TIMEOUT, add).await else {
-            return Step::Restart;
-        };
-        match record.forming_without(&[address.to_owned()]) {
-            // The key will soon say whether their cluster is this one.
-            Some(others) => Step::Wait(format!(
-                "this machine has data, but {others} are forming a cluster without it. If they \
-                 should get its data, stop them, empty their directories, and run: {}",
-                self.registry.delete_command()
-            )),
-            None => record.step(address),
-        }
+        tokio::time::timeout(RESTART_TIMEOUT, look_up).await.ok()?
     }
 
     fn joining(&self, config: Config, members: Vec<String>) -> Config {
@@ -207,30 +193,43 @@ impl Discovery {
 
     /// Any member records a new cluster. Later only the leader writes, because it has the latest
     /// membership.
+    ///
+    /// # Errors
+    /// `CONFIG_INVALID` if the key is another cluster's; those of the registry and the node.
     async fn update(&self, node: &Node) -> Result<()> {
+        while !self.try_to_update(node).await? {}
+        Ok(())
+    }
+
+    /// Returns false if the key has changed meanwhile.
+    async fn try_to_update(&self, node: &Node) -> Result<bool> {
         let (mut record, version) = self.read().await?;
         let status = node.status()?;
         let is_leader = status.leader_id.as_ref() == Some(&status.node_id);
+        let delete = self.registry.delete_command();
         match &record.cluster_id {
             Some(id) if *id != status.cluster_id => {
-                let delete = self.registry.delete_command();
                 let reason = format!("belongs to another cluster. If that is gone, run: {delete}");
                 return Err(self.invalid(&reason));
             }
-            Some(_) if !is_leader => return Ok(()),
+            Some(_) if !is_leader => return Ok(true),
             _ => {}
         }
         let members: Vec<_> = status.members.into_iter().map(|member| member.address).collect();
-        if let Some(others) = record.forming_without(&members) {
-            return Err(self.invalid(&format!("says that {others} are forming another cluster")));
+        if let [only] = &members[..]
+            && let Some(others) = record.forming_without(only)
+        {
+            return Err(self.invalid(&format!(
+                "says that {others} are forming a cluster without this machine. If they should get \
+                 its data, stop them, empty their directories, and run: {delete}"
+            )));
         }
-        if status.not_serving.is_none() && record.members != members {
-            record.cluster_id = Some(status.cluster_id);
-            record.members = members;
-            // After a conflict, the next update tries again.
-            self.registry.compare_and_set(version, &record.encode()).await?;
+        if status.not_serving.is_some() || record.members == members {
+            return Ok(true);
         }
-        Ok(())
+        record.cluster_id = Some(status.cluster_id);
+        record.members = members;
+        self.registry.compare_and_set(version, &record.encode()).await
     }
 
     async fn read(&self) -> Result<(Record, u64)> {

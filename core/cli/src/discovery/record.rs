@@ -23,8 +23,6 @@ pub enum Step {
     Form(Vec<String>),
     /// Open with these addresses in `join`.
     Join(Vec<String>),
-    /// Open without addresses, because the key is unavailable.
-    Restart,
     /// Look again later, for this reason.
     Wait(String),
 }
@@ -62,13 +60,8 @@ impl Record {
         Ok(true)
     }
 
-    /// Adds the address of a machine that has the cluster `cluster_id`, unless the record has it or is
-    /// another cluster's. Returns whether the record has changed.
-    pub fn add_member(&mut self, address: &str, cluster_id: &str) -> bool {
-        // No cluster forms once the record has one. But complete initial nodes may have begun.
-        if !self.is_complete() {
-            self.cluster_id.get_or_insert_with(|| cluster_id.to_owned());
-        }
+    /// Adds the address of a member of this cluster, if it is new. Returns whether it was.
+    pub fn add_moved_member(&mut self, address: &str, cluster_id: &str) -> bool {
         let is_known = self.members.iter().any(|member| member == address);
         if is_known || self.cluster_id.as_deref() != Some(cluster_id) {
             return false;
@@ -78,11 +71,10 @@ impl Record {
         true
     }
 
-    /// The initial nodes, if they are forming a cluster and include none of `addresses`.
-    pub fn forming_without(&self, addresses: &[String]) -> Option<String> {
+    /// The initial nodes, if they may be forming a cluster without the machine at `address`.
+    pub fn forming_without(&self, address: &str) -> Option<String> {
         let is_forming = self.cluster_id.is_none() && self.is_complete();
-        let is_included = addresses.iter().any(|address| self.has(address));
-        (is_forming && !is_included).then(|| self.initial.join(", "))
+        (is_forming && !self.has(address)).then(|| self.initial.join(", "))
     }
 
     /// What the machine at `address` does next.
@@ -142,25 +134,6 @@ mod tests {
         record.members = list(&["b", "c"]);
         assert_eq!(record.add("a", Some(5)), Ok(false));
         assert_eq!(record.step("a"), Step::Join(list(&["b", "c"])));
-    }
-
-    #[test]
-    fn a_machine_with_data_takes_the_key_unless_the_initial_nodes_are_complete() {
-        let started = |addresses: &[&str]| {
-            let mut record = Record::default();
-            addresses.iter().for_each(|address| _ = record.add(address, Some(2)));
-            record
-        };
-        let mut record = started(&["a"]);
-        assert!(record.add_member("old", "id"));
-        assert_eq!(record.add("b", Some(2)), Ok(false));
-        assert_eq!(record.step("a"), Step::Join(list(&["old"])));
-        assert!(!record.add_member("other", "another id"));
-
-        let mut record = started(&["a", "b"]);
-        assert!(!record.add_member("old", "id"));
-        assert_eq!(record.forming_without(&list(&["old"])).unwrap(), "a, b");
-        assert_eq!(record.forming_without(&list(&["old", "b"])), None);
     }
 
     #[test]

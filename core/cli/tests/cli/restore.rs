@@ -227,6 +227,9 @@ fn backups_are_encrypted_with_the_keys_from_the_environment() {
     fails(&[], "load copy file", "file is encrypted");
     fails(&[OLD], "load node file", "--replace");
     fails(&[NEW], "load --replace node file", "another key");
+    std::fs::write(dir.path().join("key"), OLD).expect("a key file");
+    fails(&[], "load --replace node plain --backup-key-file key", "it is not encrypted");
+    fails(&[NEW], "load copy file", "another key");
     succeeds(&[OLD], "load copy file");
     succeeds(&[NEW, OLD], "restore file restored");
     for name in ["copy", "restored"] {
@@ -234,5 +237,16 @@ fn backups_are_encrypted_with_the_keys_from_the_environment() {
     }
 
     fails(&[NEW, OLD], "rotate-backup-key node", "has no backups option");
+    // Closing waits for the store, but not for ever.
+    let until_restored_by = |keys: &[&str]| {
+        let is_restored = |_| {
+            succeeds(keys, "status node --backups store");
+            say(&keys[..1], "verify store").0 == Some(0)
+        };
+        assert!((0..20).any(is_restored));
+    };
+    until_restored_by(&[OLD]);
     succeeds(&[NEW, OLD], "rotate-backup-key node --backups store");
+    until_restored_by(&[NEW, OLD]);
+    fails(&[NEW, OLD], "rotate-backup-key node --backups store", "already use the key");
 }

@@ -13,10 +13,11 @@
 
 use std::time::Instant;
 
-use quorumlite_archive::{Catalog, StoredKey, fingerprint};
+use quorumlite_archive::{Archive, Catalog, Name, StoredKey, fingerprint};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::role::Role;
 use quorumlite_consensus::not_ready;
+use quorumlite_system::proto::KeyRotation;
 use quorumlite_system::{Action, BACKUP_KEY_FEATURE_VERSION};
 
 use super::service::BackupService;
@@ -30,8 +31,8 @@ const HOW_TO_ROTATE: &str = "call rotate_backup_key() or run `quorumlite rotate-
 #[derive(Clone, Default)]
 pub(super) struct ChosenKey {
     pub key: Option<String>,
-    /// The recorded fingerprint when it was chosen. The choice holds until that changes.
-    pub recorded: Option<String>,
+    /// The last rotation when it was chosen. The choice holds until the next one.
+    pub rotation: Option<KeyRotation>,
 }
 
 /// How the keys of the voters compare with this node's.
@@ -99,31 +100,31 @@ impl Voters {
 }
 
 impl BackupWriter {
-    /// Chooses the key with which this node adds to the folder that `catalog` lists. `newest` is the
-    /// key of the backups that this node would supersede.
+    /// Chooses the key with which this node adds to `timeline`, which `catalog` lists.
     ///
     /// # Errors
     /// `CONFIG_INVALID` if this node may neither add to it nor delete from it; store errors.
-    pub(super) async fn choose_key(
-        &mut self,
-        newest: Option<StoredKey>,
-        catalog: &Catalog,
-    ) -> Result<()> {
-        let recorded = self.backups.consensus.system_database().backup_key();
-        let chosen = self.find_key(newest, recorded.as_deref()).await;
-        let mut progress = self.backups.progress.lock();
-        progress.lacks_key = chosen.is_err();
-        if chosen.is_err() {
-            // The status shows how old the backups are.
-            progress.set_from(catalog);
-        }
-        self.key = ChosenKey { key: chosen?, recorded };
+    pub(super) async fn choose_key(&mut self, timeline: &str, catalog: &Catalog) -> Result<()> {
+        let newest = self.archive.newest_key(timeline, catalog).await?;
+        let rotation = self.backups.consensus.system_database().key_rotation();
+        let recorded = rotation.as_ref().map(|rotation| rotation.fingerprint.as_str());
+        let chosen = self.find_key(newest, recorded).await;
+        // The status shows how old the backups are.
+        let key = chosen.inspect_err(|_| self.backups.progress.lock().set_from(catalog))?;
+        self.key = ChosenKey { key, rotation };
         Ok(())
     }
 
     /// Whether no rotation has been applied since the key was chosen.
     pub(super) fn is_key_current(&self) -> bool {
-        self.backups.consensus.system_database().backup_key() == self.key.recorded
+        self.backups.consensus.system_database().key_rotation() == self.key.rotation
+    }
+
+    /// Whether `base`, which has `key`, and the segments after it need no other key than the chosen
+    /// one. After two rotations, a base may have that key although later segments do not.
+    pub(super) fn is_since_rotation(&self, base: &Name, key: Option<&str>) -> bool {
+        let rotated_at = self.key.rotation.as_ref().map_or(0, |rotation| rotation.index);
+        key == self.key.key.as_deref() && base.to.index >= rotated_at
     }
 
     async fn find_key(
@@ -152,7 +153,9 @@ impl BackupWriter {
                 None => Err(wrong_key("is not the one of the last rotation")),
             },
             (None, Some(StoredKey::Known(key))) => Ok(key),
-            (None, Some(StoredKey::Unknown)) => Err(wrong_key("is not the one of the backups")),
+            (None, Some(StoredKey::Unknown)) => {
+                Err(wrong_key("does not fit the newest full backup, or that is damaged"))
+            }
             (None, Some(StoredKey::Unencrypted)) => Err(Error::invalid(format!(
                 "nothing is backed up, because {me} has a backup key and the backups are not \
                  encrypted. To encrypt them, give the key to all members, and {HOW_TO_ROTATE}"
@@ -163,7 +166,7 @@ impl BackupWriter {
 
     async fn first_key(&self) -> Result<Option<String>> {
         let voters = Voters::poll(&self.backups).await;
-        if voters.are_unanimous() || voters.allow_first_key(self.backups.closing.ended()) {
+        if voters.allow_first_key(self.backups.closing.ended()) {
             return Ok(self.options.key.clone());
         }
         Err(Error::invalid(format!(
@@ -192,13 +195,13 @@ impl BackupService {
     pub async fn rotate_key(&self, writes: &Writes, deadline: Instant) -> Result<u64> {
         let me = self.replica.node_id();
         let system = self.consensus.system_database();
-        let Some((_, options)) = self.destination.lock().clone() else {
+        let Some((archive, options)) = self.destination.lock().clone() else {
             return Err(Error::invalid(format!(
                 "{me} has no backups option: rotate the key on a running member that has the new one"
             )));
         };
         // After a rotation, this is also how a cluster stops encrypting.
-        if options.key.is_none() && system.backup_key().is_none() {
+        if options.key.is_none() && system.key_rotation().is_none() {
             return Err(Error::invalid(format!(
                 "{me} has no backup key: first restart all members with the new one"
             )));
@@ -214,8 +217,24 @@ impl BackupService {
                 voters.describe()
             )));
         }
+        // Success would make someone who has forgotten the restarts believe in a new key.
+        if self.is_in_use(&archive, options.key.as_deref()).await? {
+            return Err(Error::invalid(format!(
+                "the backups already use the key of {me}: to change it, first restart all members \
+                 with the new one"
+            )));
+        }
         let rotation = Action::RotateBackupKey(fingerprint(options.key.as_deref()));
         let results = writes.command(rotation, Caller::default(), deadline).await?;
         Ok(results.last().map_or(0, |result| result.index))
+    }
+
+    async fn is_in_use(&self, archive: &Archive, key: Option<&str>) -> Result<bool> {
+        if let Some(rotation) = self.consensus.system_database().key_rotation() {
+            return Ok(rotation.fingerprint == fingerprint(key));
+        }
+        let timeline = self.timeline();
+        let newest = archive.newest_key(&timeline, &archive.catalog(&timeline).await?).await?;
+        Ok(newest == Some(StoredKey::Known(key.map(str::to_owned))))
     }
 }

@@ -86,8 +86,14 @@ impl Shipper {
     /// Runs until the node stops.
     pub(super) async fn run(mut self) {
         let backups = self.writer.backups.clone();
+        let mut rotation = None;
         // Check only for failure: a closing node still makes a final upload.
         while backups.consensus.failure().is_none() {
+            // A rotation may solve the problem that this node is waiting out.
+            let latest = backups.consensus.system_database().key_rotation();
+            if std::mem::replace(&mut rotation, latest) != rotation {
+                self.logs.until = env::now();
+            }
             let is_last = backups.closing.ended();
             if !backups.consensus.leadership.is_leader() {
                 backups.consensus.export.keep_log_from(None);
@@ -258,7 +264,8 @@ impl Shipper {
                 backups.reaches(end.index);
             }
             tip = (is_ours && options.is_continuous()).then_some(end);
-            let is_usable = (is_ours || !options.is_continuous()) && key == self.writer.key.key;
+            let is_usable = (is_ours || !options.is_continuous())
+                && self.writer.is_since_rotation(&first.name, key.as_deref());
             base = is_usable.then(|| first.name.clone());
         }
         self.base = base;
@@ -334,6 +341,8 @@ impl Shipper {
                 .export
                 .keep_log_from(Some(backups.consensus.system_database().applied_index()));
         }
+        // No segment is uploaded during the copy, which may take long.
+        self.ship(backups.consensus.system_database().applied_index()).await?;
         let (copy, index) = match self.writer.copy(&cancel).await {
             Ok(copied) => copied,
             Err(e) => {

@@ -4,7 +4,7 @@
 //! directory can be copied, so it leaves its folder if its files are new or its log lacks a write
 //! that the folder has.
 
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorCode, Result};
 
 use super::service::Work;
 use super::writer::{BackupWriter, clash};
@@ -29,13 +29,11 @@ impl BackupWriter {
         backups.progress.lock().timeline = Some(file.timeline().to_owned());
         let mut catalog = self.archive.catalog(file.timeline()).await?;
         self.confirm().await?;
-        let mut newest_key = self.archive.newest_key(&catalog).await?;
-        // The first backup after a recovery supersedes those of the old cluster.
-        if let (None, Some(origin)) = (&newest_key, &file.origin) {
-            let superseded = self.archive.catalog(&origin.other).await?;
-            newest_key = self.archive.newest_key(&superseded).await?;
-        }
-        self.choose_key(newest_key, &catalog).await?;
+        let chosen = self.choose_key(file.timeline(), &catalog).await;
+        // The writes of a copy are not missing from the original's backups.
+        let is_refused = chosen.as_ref().is_err_and(|e| e.code() == ErrorCode::ConfigInvalid);
+        backups.progress.lock().lacks_key = is_refused && !(is_standalone && is_copy);
+        chosen?;
         let shared = self.last_shared_write(&catalog).await?;
         if is_standalone && (is_copy || shared.is_none()) {
             let origin = self.fork(file.timeline(), &catalog, shared, opened_at).await?;

@@ -41,11 +41,14 @@ pub(super) struct BackupWriter {
 
 impl BackupWriter {
     pub(super) fn is_current(&self) -> bool {
+        self.leads_in_term() && self.is_key_current()
+    }
+
+    fn leads_in_term(&self) -> bool {
         let consensus = &self.backups.consensus;
         consensus.leadership.is_leader()
             && consensus.leadership.term() == self.term
             && consensus.failure().is_none()
-            && self.is_key_current()
     }
 
     /// The options with the chosen key.
@@ -69,13 +72,12 @@ impl BackupWriter {
             let index = consensus.reads.read_index().await?;
             let applied =
                 consensus.apply.applied().wait_for(|applied| *applied >= index).await.is_ok();
-            Ok::<_, Error>(applied && self.is_current())
+            Ok::<_, Error>(applied && self.leads_in_term())
         });
         if confirmed.await.unwrap_or(Ok(false))? {
             return self.check_sound();
         }
-        let message = "this node is no longer the leader, has not applied all committed entries, or \
-                       must use another key";
+        let message = "this node is no longer the leader, or has not applied all committed entries";
         Err(Error::new(ErrorCode::BackupFailed, message))
     }
 
@@ -165,8 +167,7 @@ impl BackupWriter {
     async fn prepare_flush(&mut self) -> Result<Option<Point>> {
         self.timeline = self.backups.replica.identity.cluster_hex();
         let catalog = self.archive.catalog(&self.timeline).await?;
-        let newest_key = self.archive.newest_key(&catalog).await?;
-        self.choose_key(newest_key, &catalog).await?;
+        self.choose_key(&self.timeline.clone(), &catalog).await?;
         // Members that close together must not write to the same name.
         let me = self.backups.replica.node_id();
         let before =
@@ -235,6 +236,10 @@ impl BackupWriter {
         };
         let uploaded = async {
             let base = self.backups.run_blocking(assemble).await?;
+            // The copy may have writes from after a rotation.
+            if !self.is_key_current() {
+                return Err(Error::new(ErrorCode::BackupFailed, "the key has just been rotated"));
+            }
             self.archive.write_base(name, &base, &self.upload_options(), cancel, confirm).await
         };
         let uploaded = uploaded.await;

@@ -12,7 +12,7 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::{absolute, files};
-use quorumlite_cluster::backup::file::{is_encrypted, with_decompressed, with_decrypted};
+use quorumlite_cluster::backup::file::{with_decompressed, with_decrypted};
 use quorumlite_cluster::load_receipt;
 use quorumlite_sqlite::{Connection, Limits, integrity_check};
 
@@ -86,10 +86,6 @@ fn replace(
     let folder = Scratch::new(node)?;
     let sql = node.sql();
     let path = folder.path().join("copy");
-    // Anyone who can replace the file could have forged a plain one.
-    if keys.newest().is_some() && file.is_file() && !is_encrypted(file) {
-        return Err(unusable(file, "it is not encrypted: leave the key out, if that is expected"));
-    }
     let check = |file: &Path| {
         checked_copy(file, &path, &limits).map_err(|error| match error.code() {
             ErrorCode::BackupFailed | ErrorCode::ConfigLoad => error,

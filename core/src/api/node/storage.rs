@@ -39,8 +39,8 @@ impl Node {
     /// docs/guides/encryption.md.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_INVALID`) if this node has no key, or a member has another one or has not
-    /// answered; `Unavailable` or `Timeout` without a quorum.
+    /// `Config` (`CONFIG_INVALID`) if this node has no key or the one that is in use already, or a member
+    /// is not known to have it; `Unavailable` or `Timeout` without a quorum.
     pub fn rotate_backup_key(
         &self,
         timeout: Option<Duration>,

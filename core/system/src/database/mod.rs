@@ -18,8 +18,7 @@ use crate::feeds::{FeedState, Record};
 use crate::health::Health;
 use crate::image::Pinned;
 use crate::key_quota::KeyQuota;
-use crate::proto::KeyTotals;
-use crate::proto::{StoredPatterns, StoredToken};
+use crate::proto::{KeyRotation, KeyTotals, StoredPatterns, StoredToken};
 use crate::space::Usage;
 use crate::state::applied::Applied;
 use crate::state::dedup::DedupTable;
@@ -60,7 +59,7 @@ pub(crate) struct Shared {
     pub tokens: watch::Sender<StoredTokens>,
     pub permissions: watch::Sender<Permissions>,
     pub feeds: Feeds,
-    pub backup_key: Mutex<Option<String>>,
+    pub key_rotation: Mutex<Option<KeyRotation>>,
     imported: Mutex<Option<String>>,
     view: Mutex<Option<StoredPatterns>>,
     pub health: Health,
@@ -96,13 +95,13 @@ impl Database {
         let permissions = file.load_named(Table::Permissions)?;
         let feeds = file.load(Table::Feeds)?;
         let imported = file.load(Table::Imported)?;
-        let backup_key = file.load(Table::BackupKey)?;
+        let key_rotation = file.load(Table::BackupKey)?;
         *shared.view.lock() = file.load(Table::View)?;
         shared.rows.reset(file);
         *shared.dedup.lock() = dedup;
         *shared.keys.lock() = keys.unwrap_or_default();
         *shared.imported.lock() = imported;
-        *shared.backup_key.lock() = backup_key;
+        *shared.key_rotation.lock() = key_rotation;
         shared.leases.reset(leases);
         shared.tokens.send_replace(tokens.into_iter().collect());
         shared.permissions.send_replace(permissions.into_iter().collect());
@@ -209,9 +208,9 @@ impl Database {
         self.0.imported.lock().clone()
     }
 
-    /// The fingerprint of the key of the automatic backups, if it has ever been rotated.
-    pub fn backup_key(&self) -> Option<String> {
-        self.0.backup_key.lock().clone()
+    /// The last rotation of the key of the automatic backups.
+    pub fn key_rotation(&self) -> Option<KeyRotation> {
+        self.0.key_rotation.lock().clone()
     }
 
     /// The named locks.

@@ -12,7 +12,7 @@ use quorumlite_pages::proto::State;
 use super::Writer;
 use crate::outcome::{self, CommandResult};
 use crate::proto::command::Action;
-use crate::proto::{Command, Commits, Receipts};
+use crate::proto::{Command, Commits, KeyRotation, Receipts};
 use crate::state::applied::Position;
 use crate::state::keys::Key;
 use crate::state::leases::ClaimResult;
@@ -177,8 +177,9 @@ impl Writer {
                 revoked.map(no_rows)
             }
             Action::RotateBackupKey(fingerprint) => {
-                rows.put(Table::BackupKey.key(&[]), &fingerprint);
-                *shared.backup_key.lock() = Some(fingerprint);
+                let rotation = KeyRotation { fingerprint, index };
+                rows.put(Table::BackupKey.key(&[]), &rotation);
+                *shared.key_rotation.lock() = Some(rotation);
                 Ok(Rows::default())
             }
             Action::CreateFeed(feed) => {

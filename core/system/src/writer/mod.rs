@@ -107,7 +107,7 @@ impl Writer {
     pub fn forget_backup_key(&mut self) {
         let shared = &self.database.0;
         shared.rows.delete(Table::BackupKey.key(&[]));
-        *shared.backup_key.lock() = None;
+        *shared.key_rotation.lock() = None;
     }
 
     /// Sets the feature versions that this build supports.

@@ -47,8 +47,8 @@ pub fn encrypt_file(
     })
 }
 
-/// Whether `file` needs a key. An unreadable one does not: its next reader reports that.
-pub fn is_encrypted(file: &Path) -> bool {
+/// An unreadable file counts as plain.
+fn is_encrypted(file: &Path) -> bool {
     // Opening a pipe would block.
     let head = || next_chunk(File::open(file)?.take(HEAD_BYTES));
     file.is_file() && head().is_ok_and(|head| has_header(&head))
@@ -57,7 +57,7 @@ pub fn is_encrypted(file: &Path) -> bool {
 /// Calls `work` with `file`, or with a decrypted copy in the existing `folder` if it is encrypted.
 ///
 /// # Errors
-/// `CONFIG_LOAD` if none of the `keys` fits, or the file is damaged; `BACKUP_FAILED`; cancellation;
+/// `CONFIG_LOAD` if there are `keys` and none fits, or the file is damaged; `BACKUP_FAILED`; cancellation;
 /// the errors of `work`.
 pub fn with_decrypted<T>(
     file: &Path,
@@ -66,10 +66,22 @@ pub fn with_decrypted<T>(
     cancel: &Cancel,
     work: impl FnOnce(&Path) -> Result<T>,
 ) -> Result<T> {
-    if !is_encrypted(file) {
-        return work(file);
-    }
     let name = file.display().to_string();
+    if !is_encrypted(file) {
+        if keys.newest().is_none() {
+            return work(file);
+        }
+        // Anyone who can replace the file could have forged a plain one.
+        let reason = match file.is_file().then(|| File::open(file)) {
+            Some(Ok(_)) => "it is not encrypted: leave the key out, if that is expected".to_owned(),
+            Some(Err(error)) => error.to_string(),
+            None => "there is no such file".to_owned(),
+        };
+        return Err(Error::new(
+            ErrorCode::ConfigLoad,
+            format!("{name} cannot be loaded: {reason}"),
+        ));
+    }
     let plain = folder.join("decrypted");
     decrypt(&name, keys, chunks_of(file, cancel)?, writer_of(&plain)?)?;
     work(&plain).map_err(|error| with_file_name(error, &plain, &name))

@@ -4,6 +4,6 @@ mod encryption;
 pub mod gzip;
 pub mod target;
 
-pub use encryption::{encrypt_file, is_encrypted, with_decrypted};
+pub use encryption::{encrypt_file, with_decrypted};
 pub use gzip::{AutoDecompress, with_decompressed};
 pub use target::{Target, ThrottledFile};

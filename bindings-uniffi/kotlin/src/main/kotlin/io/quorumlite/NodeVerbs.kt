@@ -201,7 +201,7 @@ public abstract class NodeVerbs internal constructor(node: NativeNode) : Databas
      * docs/guides/encryption.md.
      *
      * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) if this node
-     * has no key, or a member has another one or has not answered;
+     * has no key or the one that is in use already, or a member is not known to have it;
      * [QuorumliteException.Unavailable] or [QuorumliteException.Timeout] without a quorum.
      */
     public suspend fun rotateBackupKey(timeout: Duration? = null): Unit {
