@@ -8,7 +8,7 @@
   <!-- The parent of the drivers. It is not released: their published poms are flattened. -->
   <groupId>io.quorumlite</groupId>
   <artifactId>quorumlite-drivers</artifactId>
-  <version>0.3.0</version>
+  <version>0.4.0</version>
   <packaging>pom</packaging>
   <url>${quorumlite.url}</url>
   <licenses>

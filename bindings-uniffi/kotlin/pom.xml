@@ -6,7 +6,7 @@
 
   <groupId>io.quorumlite</groupId>
   <artifactId>quorumlite</artifactId>
-  <version>0.3.0</version>
+  <version>0.4.0</version>
   <name>quorumlite</name>
   <description>SQLite that lives inside your process and keeps a quorum of copies</description>
   <url>${quorumlite.url}</url>

@@ -7,7 +7,7 @@
   <parent>
     <groupId>io.quorumlite</groupId>
     <artifactId>quorumlite-drivers</artifactId>
-    <version>0.3.0</version>
+    <version>0.4.0</version>
   </parent>
   <artifactId>quorumlite-sqldelight</artifactId>
   <name>quorumlite-sqldelight</name>

@@ -23,6 +23,6 @@ android {
 kotlin { jvmToolchain(17) }
 
 dependencies {
-    implementation("io.quorumlite:quorumlite-android:0.3.0")
+    implementation("io.quorumlite:quorumlite-android:0.4.0")
     androidTestImplementation("androidx.test:runner:1.6.2")
 }
