@@ -40,14 +40,15 @@ for port in ports:
         nodes[0].execute_many("INSERT INTO t VALUES (?, ?)", rows)
 leader, follower, _ = nodes
 
-for number, _ in enumerate(follower.query_stream("SELECT * FROM t ORDER BY padding")):
-    if number == 0:
-        os.sync()
 follower.backup("app.backup", key=key, vacuum=True, progress=lambda _: os.sync())
 index = follower.load("app.backup", key=key).index
 while leader.status().backup_index < index:
     time.sleep(0.05)
-os.sync()
+# This sort does not fit into SQLite's cache.
+sql = "SELECT * FROM t, (VALUES (1), (2), (3)) ORDER BY padding"
+for number, _ in enumerate(follower.query_stream(sql)):
+    if number == 0:
+        os.sync()
 for node in nodes:
     node.close()
 """

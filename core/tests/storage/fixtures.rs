@@ -20,6 +20,9 @@ use crate::support::{TEST_TIMEOUT, copy_directory, eventually, free_address, int
 const KEY: &str = "the backup key of the fixtures";
 const SECRET: &str = "the cluster secret of the fixtures";
 
+/// Version 0.3 has none.
+const ENCRYPTED_FILE: &str = "encrypted.backup";
+
 /// The folder with the files of the last version whose log had SQL statements.
 const REFUSED: &str = "refused";
 
@@ -102,6 +105,16 @@ async fn old_backup_files_load() {
     for dir in fixtures() {
         let node = Node::open(patient(dir.path().join("new"))).await.unwrap();
         node.load(dir.path().join("backup.db"), LoadOptions::default()).await.unwrap();
+        verify(node, dir.path()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_encrypted_backup_files_load() {
+    for dir in fixtures().filter(|dir| dir.path().join(ENCRYPTED_FILE).exists()) {
+        let node = Node::open(patient(dir.path().join("new"))).await.unwrap();
+        let options = LoadOptions { key: Some(KEY.into()), ..LoadOptions::default() };
+        node.load(dir.path().join(ENCRYPTED_FILE), options).await.unwrap();
         verify(node, dir.path()).await;
     }
 }
@@ -219,6 +232,8 @@ async fn write_standalone(dir: &Path) {
     backed_up(&node).await;
     fs::write(dir.join("values"), values(&node).await).unwrap();
     node.backup(dir.join("backup.db"), BackupOptions::default()).await.unwrap();
+    let encrypted = BackupOptions { key: Some(KEY.into()), ..BackupOptions::default() };
+    node.backup(dir.join(ENCRYPTED_FILE), encrypted).await.unwrap();
     node.close().await.unwrap();
     assert_eq!(objects(dir, "base-").len(), 1, "a later base would hide the archived log");
 }
