@@ -22,7 +22,7 @@ pytestmark = [
 
 MARKER = "a diagnosis that must stay secret"
 # Each `os.sync()` puts files on the disk that are deleted soon afterwards.
-APPLICATION = """
+CLUSTER = """
 import os, sys, time
 import quorumlite
 
@@ -51,6 +51,16 @@ for number, _ in enumerate(follower.query_stream(sql)):
         os.sync()
 for node in nodes:
     node.close()
+"""
+APPLICATION = """
+import os, sqlite3, sys
+
+db = sqlite3.connect("app/app.db")
+db.execute("CREATE TABLE t(text, padding)")
+db.executemany("INSERT INTO t VALUES (?, randomblob(500))", [(sys.argv[1],)] * 20_000)
+db.commit()
+sorted_rows = db.execute("SELECT * FROM t ORDER BY padding")
+os.sync()
 """
 
 
@@ -111,12 +121,18 @@ def disk(tmp_path: Path) -> Iterator[Disk]:
         disk.image.unlink()
 
 
+def test_a_cluster_and_its_backups_leave_no_plain_text(disk: Disk) -> None:
+    ports = [str(find_free_port()) for _ in range(3)]
+    disk.run(sys.executable, "-c", CLUSTER, MARKER, *ports, TMPDIR=str(disk.root / "tmp"))
+    assert not disk.reveals(MARKER)
+
+
 @pytest.mark.parametrize(("temporary", "leaks"), [("app/tmp", False), ("tmp", True)])
-def test_the_disk_has_plain_text_only_from_an_unencrypted_temporary_folder(
+def test_an_application_leaks_only_through_an_unencrypted_temporary_folder(
     disk: Disk, temporary: str, leaks: bool
 ) -> None:
-    ports = [str(find_free_port()) for _ in range(3)]
-    disk.run(sys.executable, "-c", APPLICATION, MARKER, *ports, TMPDIR=str(disk.root / temporary))
+    command = [*TOOL, "run", "--database", "app/app.db", "--", sys.executable, "-c", APPLICATION]
+    disk.run(*command, MARKER, TMPDIR=str(disk.root / temporary))
     assert disk.reveals(MARKER) == leaks
 
 

@@ -24,8 +24,9 @@ use crate::node_options::NodeOptions;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// A shorter wait for the other machines is not reported.
 const QUIET_TIME: Duration = Duration::from_secs(5);
-/// How long a member waits for the key before it starts without it.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a member waits for a slow registry before it starts without the key. A member that has
+/// moved cannot start then. If the registry is down, the first request fails much sooner.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a member compares the key with its cluster.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(5);
 
