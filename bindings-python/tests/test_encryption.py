@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import mmap
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -136,11 +137,18 @@ def test_an_application_leaks_only_through_an_unencrypted_temporary_folder(
     assert disk.reveals(MARKER) == leaks
 
 
-def test_a_node_does_not_start_in_a_locked_folder(disk: Disk) -> None:
+def test_a_node_starts_only_in_the_unlocked_folder(disk: Disk) -> None:
+    guide = (Path(__file__).parents[2] / "docs/guides/encryption.md").read_text()
+    (unlock,) = re.findall(r"^ExecStartPre=\+(.*)", guide, re.M)
+    unlock = unlock.replace("--key=/run/app.key", disk.key)
     shell = [*TOOL, "shell", str(disk.root / "app/data")]
     disk.run(*shell, "CREATE TABLE t AS SELECT 7")
     disk.run("fscrypt", "lock", "app")
     refused = subprocess.run([*shell, "SELECT 1"], capture_output=True, text=True, timeout=HANG)
-    assert "Required key not available" in refused.stderr
-    disk.run("fscrypt", "unlock", "app", disk.key)
+    assert "unlock the encrypted folder" in refused.stderr
+
+    for _ in "boot", "restart":
+        disk.run("sh", "-c", unlock.replace("/srv/app", "app"))
     assert subprocess.check_output([*shell, "SELECT * FROM t"], timeout=HANG) == b"7\n"
+    with pytest.raises(subprocess.CalledProcessError):
+        disk.run("sh", "-c", unlock.replace("/srv/app", "tmp"))

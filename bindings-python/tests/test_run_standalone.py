@@ -96,7 +96,7 @@ def test_failing_backups_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     script = f"import faulthandler as f; f.dump_traceback_later({HANG}, exit=1); {INSERT}; input()"
     command, pipe = [*RUN, sys.executable, "-c", script], subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stderr=pipe, text=True) as process:
-        assert any("backups are failing" in line for line in process.stderr)
+        assert any("the backups need attention" in line for line in process.stderr)
         process.communicate("\n")
 
 

@@ -96,7 +96,7 @@ impl Header<'_> {
             (None, false) => return Ok(None),
             (Some(_), true) => {
                 "was encrypted with another key: pass the key that the backup was made with. A \
-                 restore takes further keys in old_keys"
+                 restore takes further keys in old_keys, or QUORUMLITE_BACKUP_OLD_KEYS"
             }
             (None, true) => "is encrypted: pass its key to load or restore",
             // Anyone with write access to the store could have forged it.

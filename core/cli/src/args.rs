@@ -127,8 +127,8 @@ pub struct BackupArgs {
     /// Compress with gzip. `load` accepts compressed files.
     #[arg(long)]
     pub compress: bool,
-    /// Encrypt with the key in --backup-key-file or QUORUMLITE_BACKUP_KEY. `load` and `restore` find
-    /// it there too.
+    /// Encrypt with the key in QUORUMLITE_BACKUP_KEY, where `load` and `restore` find it too.
+    /// --backup-key-file implies this.
     #[arg(long)]
     pub encrypt: bool,
     /// Wait until the node has applied this log index.

@@ -1,5 +1,6 @@
 //! The `backup`, `dump` and `load` commands.
 
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read, Write};
 use std::path::Path;
@@ -35,8 +36,9 @@ type Content = Box<dyn Read + Send>;
 pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     require_database(&args.dir)?;
     let BackupArgs { overwrite, vacuum, format, compress, after, ref file, .. } = args;
+    let is_encrypted = args.encrypt || args.node.stores.has_only_key_file();
     let key =
-        args.encrypt.then(|| required_key(&args.node, "--encrypt needs a key")).transpose()?;
+        is_encrypted.then(|| required_key(&args.node, "--encrypt needs a key")).transpose()?;
     let options =
         BackupOptions { overwrite, vacuum, format, compress, after, key, ..Default::default() };
     let mut last_report = ("", Instant::now());
@@ -70,9 +72,11 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
             }
         }
     })?;
+    let encrypted = if is_encrypted { " (encrypted)" } else { "" };
+    let name = format!("{}{encrypted}", file.display());
     match path {
-        Some(_) => report(file, made, json, io::stdout()),
-        None => report(file, made, json, io::stderr()),
+        Some(_) => report(name, made, json, io::stdout()),
+        None => report(name, made, json, io::stderr()),
     }
 }
 
@@ -90,7 +94,7 @@ async fn write_stdout(bytes: Vec<u8>) -> io::Result<()> {
 
 /// Prints the size and log index of the backup.
 fn report(
-    file: &Path,
+    name: impl Display,
     done: BackupSummary,
     json: bool,
     mut out: impl Write,
@@ -99,7 +103,7 @@ fn report(
     if json {
         return Ok(writeln!(out, "{}", json!({ "index": index, "bytes": bytes }))?);
     }
-    Ok(writeln!(out, "{}: {bytes} bytes, log index {index}", file.display())?)
+    Ok(writeln!(out, "{name}: {bytes} bytes, log index {index}")?)
 }
 
 /// Runs `quorumlite dump`.
@@ -151,7 +155,8 @@ async fn copy(dump: File, out: &mut Output) -> Result<(), Failure> {
     Ok(out.flush()?)
 }
 
-fn unusable(error: io::Error) -> Failure {
+/// The failure to use the folder for temporary files.
+pub fn unusable(error: io::Error) -> Failure {
     let folder = std::env::temp_dir();
     Failure::usage(format!(
         "cannot use a temporary file in {}: {error}; set {} to another directory",
@@ -245,7 +250,7 @@ fn load_database(
         let index = NodeConnection::exclusive(&args.dir, &args.node)?.once(opened)?;
         let bytes = std::fs::metadata(&args.file).map_or(0, |file| file.len());
         return report(
-            &args.file,
+            args.file.display(),
             BackupSummary { index, bytes, warnings: Vec::new() },
             json,
             io::stdout(),
@@ -275,7 +280,7 @@ fn load_database(
         })
     })?;
     print_load_warnings(Ok(done.warnings.clone()), json);
-    report(file, done, json, io::stdout())
+    report(file.display(), done, json, io::stdout())
 }
 
 /// The database to replace. A missing one is created if it is a file of `quorumlite run`, or if the

@@ -8,12 +8,13 @@ use std::time::SystemTime;
 use clap::Args;
 use jiff::Timestamp;
 use quorumlite::pages::{Places, resolve};
-use quorumlite::{Config, Error, ErrorCode, Node, Restore, Restored, StoredBackup};
+use quorumlite::{Config, Error, ErrorCode, ErrorKind, Node, Restore, Restored, StoredBackup};
 use serde_json::json;
 
 use crate::args::NodeArgs;
 use crate::check::write_report;
 use crate::connect::NodeConnection;
+use crate::data::unusable;
 use crate::failure::{DAMAGED, Failure, print_warning};
 use crate::node_options::NodeOptions;
 use crate::output::print_result;
@@ -59,19 +60,30 @@ pub struct VerifyArgs {
 pub fn rotate_key(args: NodeArgs, json: bool) -> Result<(), Failure> {
     let rotate = async |node: &Node| Ok(node.rotate_backup_key(None).await?);
     NodeConnection::existing(&args.dir, &args.node)?.once(rotate)?;
-    let text = "the backups now use the new key. Keep the old one for as long as any backup has it";
+    let text = "the cluster has recorded the new key, and its leader will make a full backup with it. \
+                Keep any old key for as long as a backup has it";
     Ok(print_result(json, json!({ "rotated": true }), text)?)
 }
 
 /// Restores into a temporary directory, and checks that directory.
 pub fn verify(args: VerifyArgs, json: bool) -> Result<(), Failure> {
     let restore = Restore { cluster: args.cluster, ..args.stores.latest(&args.url)? };
-    let temporary = tempfile::tempdir()?;
+    let has_old_keys = !restore.old_keys.is_empty();
+    let temporary = tempfile::tempdir().map_err(unusable)?;
     // The node creates this folder with private permissions.
     let dir = temporary.path().join("node");
-    let connection = NodeConnection::open(Config::new(&dir).exclusive(true).restore(restore))?;
-    let Some(restored) = connection.once(async |node: &Node| Ok(node.restored()?))? else {
-        return Err(Failure::usage(format!("{} is not an automatic backup", args.url)));
+    let restore_with = |restore| {
+        let config = Config::new(&dir).exclusive(true).restore(restore);
+        NodeConnection::open(config)?.once(async |node: &Node| Ok(node.restored()?))
+    };
+    // A success must not make anyone believe that the old keys can go.
+    let restored = match restore_with(Restore { old_keys: Vec::new(), ..restore.clone() }) {
+        Err(Failure::Node(error)) if error.kind() == ErrorKind::Config && has_old_keys => {
+            let restored = restore_with(restore)?;
+            print_warning("this backup needs one of the old keys: keep them", json);
+            restored
+        }
+        restored => restored?,
     };
     let report = quorumlite::check(&dir)?;
     let mut out = io::stdout();
@@ -79,6 +91,9 @@ pub fn verify(args: VerifyArgs, json: bool) -> Result<(), Failure> {
         write_report(&report, json, &mut out)?;
         return Err(Failure::Ended(DAMAGED));
     }
+    let Some(restored) = restored else {
+        return Ok(print_result(json, json!({ "ok": true }), &format!("ok: {}", args.url))?);
+    };
     check_complete(&restored)?;
     let id = &restored.cluster_id;
     let index = restored.index;

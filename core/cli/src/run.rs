@@ -30,7 +30,8 @@ pub fn require_database(dir: &Path) -> Result<(), Failure> {
     }
     refuse_wrong_path(dir)?;
     let message = format!(
-        "{} holds no database: check the path, or create one with `quorumlite shell`",
+        "{} holds no database: check the path and that its disk is mounted and unlocked, or create \
+         one with `quorumlite shell`",
         dir.display()
     );
     Err(Error::invalid(message).into())

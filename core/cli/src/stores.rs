@@ -13,6 +13,10 @@ use crate::duration::seconds;
 const KEY: &str = "QUORUMLITE_BACKUP_KEY";
 /// The one used if `--backup-old-key-file` is absent.
 const OLD_KEYS: &str = "QUORUMLITE_BACKUP_OLD_KEYS";
+/// `serve` and `run` take every option from the environment. Other commands take these two, so that a
+/// cron job can share their settings.
+const KEY_FILE: &str = "QUORUMLITE_BACKUP_KEY_FILE";
+const OLD_KEY_FILE: &str = "QUORUMLITE_BACKUP_OLD_KEY_FILE";
 
 /// The options of [`Backups`] and [`Restore`] that every node may have.
 #[derive(Debug, Args)]
@@ -124,19 +128,27 @@ impl StoreOptions {
     /// # Errors
     /// `Config` if the key file is unreadable.
     pub fn key(&self) -> Result<Option<String>> {
-        match &self.backup_key_file {
+        let from_variable = variable(KEY_FILE)?.filter(|file| !file.is_empty()).map(PathBuf::from);
+        match self.backup_key_file.as_ref().or(from_variable.as_ref()) {
             Some(file) => read_key(file).map(Some),
             None => variable(KEY),
         }
     }
 
     fn old_keys(&self) -> Result<Vec<String>> {
-        if !self.backup_old_key_file.is_empty() {
-            return self.backup_old_key_file.iter().map(|file| read_key(file)).collect();
+        for files in [self.backup_old_key_file.clone(), list_in(OLD_KEY_FILE)?] {
+            if !files.is_empty() {
+                return files.iter().map(|file| read_key(file)).collect();
+            }
         }
-        let keys = variable(OLD_KEYS)?.unwrap_or_default();
-        Ok(keys.split_terminator(',').map(str::to_owned).collect())
+        list_in(OLD_KEYS)
     }
+}
+
+/// The items of a variable, which commas separate.
+fn list_in<T: From<String>>(name: &str) -> Result<Vec<T>> {
+    let items = variable(name)?.unwrap_or_default();
+    Ok(items.split_terminator(',').map(|item| item.to_owned().into()).collect())
 }
 
 /// A key that is not valid Unicode must not be treated as absent.

@@ -63,6 +63,8 @@ pub enum Cause {
     Permission,
     /// A file exists where a directory is expected.
     NoDirectory,
+    /// The folder is encrypted, and its key has not been given.
+    Locked,
     /// Anything else, a broken disk for example.
     Other,
 }
@@ -71,6 +73,8 @@ impl Cause {
     pub fn of(e: &IoError) -> Cause {
         match e.kind() {
             _ if e.raw_os_error().is_some_and(is_too_many_files) => Cause::TooManyFiles,
+            #[cfg(any(target_os = "linux", target_os = "android"))]
+            _ if e.raw_os_error() == Some(libc::ENOKEY) => Cause::Locked,
             IoKind::StorageFull | IoKind::QuotaExceeded => Cause::Full,
             IoKind::ReadOnlyFilesystem => Cause::ReadOnly,
             IoKind::PermissionDenied => Cause::Permission,
@@ -92,6 +96,7 @@ impl Cause {
                 "make it readable and writable for the user that runs this process"
             }
             Cause::NoDirectory => "a file exists where a directory is expected: move it away",
+            Cause::Locked => "unlock the encrypted folder",
             Cause::Other => "make sure that the disk is healthy",
         }
     }

@@ -64,7 +64,7 @@ impl Alarms {
             self.0.insert(end.to_owned(), count + 1);
             changes.extend((count + 1 == polls).then_some(Change::Began(problem)));
         };
-        let failing = status.backup_error.map(|e| format!("backups are failing: {e}"));
+        let failing = status.backup_error.map(|e| format!("the backups need attention: {e}"));
         check(failing, 1, "backups work again");
         check(status.space_warning, 1, "there is enough disk space again");
         check(status.damage, 1, "this replica is repaired");

@@ -229,6 +229,12 @@ fn backups_are_encrypted_with_the_keys_from_the_environment() {
     fails(&[NEW], "load --replace node file", "another key");
     std::fs::write(dir.path().join("key"), OLD).expect("a key file");
     fails(&[], "load --replace node plain --backup-key-file key", "it is not encrypted");
+    assert!(say(&[], "backup node second --backup-key-file key").1.contains("(encrypted)"));
+    assert_eq!(say(&[OLD, NEW], "verify second"), (Some(0), "ok: second\n".into(), "".into()));
+    assert!(say(&[NEW, OLD], "verify second").2.contains("needs one of the old keys"));
+    let mut from_variable = quorumlite("verify second");
+    from_variable.current_dir(&dir).env("QUORUMLITE_BACKUP_KEY_FILE", "key");
+    assert_eq!(outcome(&run(from_variable, "")).0, Some(0));
     fails(&[NEW], "load copy file", "another key");
     succeeds(&[OLD], "load copy file");
     succeeds(&[NEW, OLD], "restore file restored");

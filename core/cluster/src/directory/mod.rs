@@ -332,7 +332,7 @@ pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
         Cause::Other if matches!(e.kind(), NotFound | InvalidInput | InvalidFilename) => {
             (ErrorCode::ConfigInvalid, format!("the data directory {path} cannot be used: {e}"))
         }
-        cause @ (Cause::Full | Cause::Other) => {
+        cause @ (Cause::Full | Cause::Locked | Cause::Other) => {
             let advice = cause.advice();
             let message = format!(
                 "the data directory {path} cannot be written: {e}; {advice}, then open the node \
