@@ -1,10 +1,11 @@
-# What every change must pass (docs/testing.md).
+# What every change must pass (docs/testing.md). release.yml calls it too.
 name: ci
 
 on:
   pull_request:
   push:
     branches: [main]
+  workflow_call:
 
 permissions:
   contents: read
@@ -85,7 +86,7 @@ jobs:
         working-directory: bindings-node
         run: npm ci && npm run build && node --test test/run-drivers.test.mjs
 
-  # A pull request from a fork does not get the variable that this needs.
+  # A pull request from a fork does not get the variable that this needs, and release.yml calls it by itself.
   mobile:
-    if: github.event_name == 'push'
+    if: github.event_name == 'push' && github.ref_type == 'branch'
     uses: ./.github/workflows/mobile.yml

@@ -1,6 +1,7 @@
 # Builds the mobile packages with the NDK and Xcode, and runs the examples on Android emulators and the iOS simulator.
 #
-# ci.yml and release.yml call it. Set the variable MAVEN_SETTINGS to a settings.xml that provides AndroidX (docs/testing.md).
+# ci.yml calls it, and so does release.yml, which publishes its two artifacts.
+# Set the variable MAVEN_SETTINGS to a settings.xml that provides AndroidX (docs/testing.md).
 name: mobile
 
 on: workflow_call
@@ -15,6 +16,8 @@ defaults:
 env:
   RUST: "1.95.0"
   MACOSX_DEPLOYMENT_TARGET: "11.0"
+  # For the pom of the AAR.
+  QUORUMLITE_URL: ${{ github.server_url }}/${{ github.repository }}
 
 jobs:
   android:

@@ -1,8 +1,7 @@
-# Builds the packages of a release (docs/reference/platforms.md), and leaves them as artifacts. It publishes nothing.
+# Builds the packages once, tests those files, and publishes them (docs/releasing.md).
 #
-# It also builds and tests natively on macOS, Windows, ARM and Alpine, and calls mobile.yml for the
-# mobile packages. Set the variable MAVEN_SETTINGS to a
-# settings.xml that provides AndroidX (docs/testing.md).
+# Only a pushed tag publishes. A manual run is a rehearsal, which does everything else.
+# The registries trust this file by its name, so renaming it stops publishing.
 name: release
 
 on:
@@ -18,12 +17,80 @@ defaults:
     shell: bash
 
 env:
-  # Reproducible builds need this exact compiler.
+  # Reproducible builds need this exact compiler, and cargo must package the crates again byte for byte.
   RUST: "1.95.0"
-  MACOSX_DEPLOYMENT_TARGET: "11.0"
+  QUORUMLITE_URL: ${{ github.server_url }}/${{ github.repository }}
+  PYTHONUTF8: "1"
 
 jobs:
-  everything-from-linux:
+  # ---- Build
+
+  version:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+      - if: github.event_name == 'push'
+        run: python3 tools/packaging/release_check.py --tag "$GITHUB_REF_NAME"
+
+  mobile:
+    needs: version
+    uses: ./.github/workflows/mobile.yml
+
+  packages:
+    needs: mobile
+    runs-on: ubuntu-24.04
+    outputs:
+      digest: ${{ steps.digest.outputs.digest }}
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: |
+            3.14t
+            3.13
+      - uses: actions/setup-node@v5
+        with: { node-version: 24 }
+      - uses: mamba-org/setup-micromamba@v2
+      - run: rustup toolchain install "$RUST" --profile minimal --component rust-src && rustup default "$RUST"
+      - run: sudo apt-get update && sudo apt-get install -y gcc-mingw-w64-x86-64 maven
+      - run: mkdir -p ~/.m2 && printenv MAVEN_SETTINGS >~/.m2/settings.xml
+        env:
+          MAVEN_SETTINGS: ${{ vars.MAVEN_SETTINGS }}
+      - uses: actions/download-artifact@v4
+        with: { pattern: "{android,xcframework}", path: target/mobile-artifacts }
+      - run: make packages MOBILE=target/mobile-artifacts
+        env:
+          DEB_MAINTAINER: ${{ vars.DEB_MAINTAINER }}
+      - if: github.event_name == 'push'
+        run: make package-check-release
+      - id: digest
+        run: echo "digest=$(sha256sum dist/SHA256SUMS | cut -d ' ' -f 1)" | tee -a "$GITHUB_OUTPUT" "$GITHUB_STEP_SUMMARY"
+      - uses: actions/upload-artifact@v4
+        with: { name: dist, path: dist, include-hidden-files: true, compression-level: 0 }
+
+  # ---- Test the sources
+
+  ci:
+    needs: version
+    uses: ./.github/workflows/ci.yml
+
+  rust:
+    needs: version
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, macos-15-intel, windows-2025, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.os }}
+    steps:
+      - run: git config --global core.symlinks true && git config --global core.autocrlf false
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
+      - run: cargo test --locked -p quorumlite --package=quorumlite-{base,log,transport,pages,vfs,changes,sqlite,system,archive,consensus,cluster} --lib --test sql --test cluster --test storage -- --include-ignored
+
+  # ---- Test the packages
+
+  install:
+    needs: packages
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
@@ -35,91 +102,121 @@ jobs:
       - uses: actions/setup-node@v5
         with: { node-version: 22 }
       - uses: mamba-org/setup-micromamba@v2
-      - run: rustup toolchain install "$RUST" --profile minimal --component rust-src && rustup default "$RUST"
-      - run: |
-          sudo apt-get update
-          sudo apt-get install -y debian-archive-keyring gcc-mingw-w64-x86-64 maven mmdebstrap qemu-user-static wine
-      - run: mkdir -p ~/.m2 && printenv MAVEN_SETTINGS >~/.m2/settings.xml
-        env:
-          MAVEN_SETTINGS: ${{ vars.MAVEN_SETTINGS }}
-      - run: make packages
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make package-check-install
-      - if: github.ref_type == 'tag'
-        run: make package-check-release
-      - uses: actions/upload-artifact@v4
+      - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
+      - run: sudo apt-get update && sudo apt-get install -y debian-archive-keyring maven mmdebstrap qemu-user-static wine
+      - uses: actions/download-artifact@v4
         with: { name: dist, path: dist }
+      - run: python tools/packaging/checksums.py dist ${{ needs.packages.outputs.digest }}
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make package-check-install
 
   native:
+    needs: packages
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - { os: macos-15, target: aarch64-apple-darwin }
-          - { os: macos-15-intel, target: x86_64-apple-darwin }
-          - { os: windows-2025, target: x86_64-pc-windows-msvc }
-          - { os: ubuntu-24.04-arm, target: aarch64-unknown-linux-gnu }
+        os: [macos-15, macos-15-intel, windows-2025, ubuntu-24.04-arm]
     runs-on: ${{ matrix.os }}
+    timeout-minutes: 90
     steps:
-      - run: git config --global core.symlinks true && git config --global core.autocrlf false
+      - run: git config --global core.autocrlf false
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with: { python-version: "3.13" }
       - uses: actions/setup-node@v5
         with: { node-version: 22 }
-      - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
-      - run: cargo test --locked -p quorumlite --package=quorumlite-{base,log,transport,pages,vfs,changes,sqlite,system,archive,consensus,cluster} --lib --test sql --test cluster --test storage -- --include-ignored
-      - run: python -m pip wheel ./bindings-python --wheel-dir out
-        env:
-          MATURIN_PEP517_ARGS: --locked --profile dist --target ${{ matrix.target }}
-      - run: |
-          python -m pip install pytest out/*.whl
-          python -m pytest bindings-python/tests/test_conformance.py
-      - name: The napi addon, and the library of Kotlin and Swift
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: 17 }
+      - uses: actions/download-artifact@v4
+        with: { name: dist, path: dist }
+      - run: python tools/packaging/checksums.py dist ${{ needs.packages.outputs.digest }}
+      - run: python tools/packaging/host_check.py
+      - name: The Swift tutorial with the XCFramework, and the manifest of the Swift repository
+        if: runner.os == 'macOS'
         run: |
-          (cd bindings-node && npm ci --ignore-scripts && npm run build && node --test test/conformance.test.mjs)
-          cargo build --locked --profile dist --target ${{ matrix.target }} -p quorumlite-node -p quorumlite-uniffi
-          mkdir out/${{ matrix.target }}
-          find target/${{ matrix.target }}/dist -maxdepth 1 \( -name '*.so' -o -name '*.dylib' -o -name '*.dll' \) \
-            -exec cp {} out/${{ matrix.target }} \;
-      - uses: actions/upload-artifact@v4
-        with: { name: "${{ matrix.target }}", path: out }
+          bindings-uniffi/swift/Tests/fresh.sh "$RUNNER_TEMP/swift" dist/swift/*.tar.gz
+          swift package --package-path dist/swift/repository dump-package
 
-  # In the containers of manylinux and Alpine, with and without a GIL.
-  cibuildwheel:
+  alpine:
+    needs: packages
     strategy:
+      fail-fast: false
       matrix:
         os: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.os }}
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
-      - run: pipx run cibuildwheel==4.3.5 bindings-python --output-dir out
-        env:
-          CIBW_BUILD: cp310-* cp314t-*
-          CIBW_ARCHS: native
-          CIBW_BEFORE_ALL: curl -sSf https://sh.rustup.rs | sh -s -- -y --profile minimal --default-toolchain ${{ env.RUST }}
-          CIBW_ENVIRONMENT: PATH=$HOME/.cargo/bin:$PATH MATURIN_PEP517_ARGS="--locked --profile dist"
-          CIBW_TEST_REQUIRES: pytest tomli
-          CIBW_TEST_COMMAND: pytest {project}/bindings-python/tests/test_conformance.py
-      - uses: actions/upload-artifact@v4
-        with: { name: "wheels-${{ matrix.os }}", path: out }
-
-  mobile:
-    uses: ./.github/workflows/mobile.yml
-
-  swift:
-    needs: [everything-from-linux, mobile]
-    runs-on: ubuntu-24.04
-    steps:
-      - uses: actions/download-artifact@v4
-        with: { name: xcframework, path: QuorumliteFFIFFI.xcframework }
       - uses: actions/download-artifact@v4
         with: { name: dist, path: dist }
-      - name: Add the XCFramework to the Swift package
+      - run: python3 tools/packaging/checksums.py dist ${{ needs.packages.outputs.digest }}
+      # GitHub's actions do not run in an Alpine container on ARM.
+      - run: |
+          docker run --init --volume "$PWD:/quorumlite" --workdir /quorumlite alpine:3.22 sh -ec '
+            apk add python3 nodejs npm openjdk17-jdk maven
+            python3 tools/packaging/host_check.py'
+
+  rehearsal:
+    needs: packages
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.13" }
+      - uses: actions/setup-node@v5
+        with: { node-version: 24 }
+      - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
+      - uses: actions/download-artifact@v4
+        with: { name: dist, path: dist }
+      - run: python tools/packaging/checksums.py dist ${{ needs.packages.outputs.digest }}
+      - run: make publish-rehearsal
+
+  # ---- Publish
+
+  publish:
+    if: github.event_name == 'push'
+    needs: [packages, ci, rust, install, native, alpine, rehearsal]
+    runs-on: ubuntu-24.04
+    environment: release
+    concurrency: publish
+    permissions:
+      # For the GitHub release.
+      contents: write
+      # For trusted publishing to crates.io, PyPI and npm.
+      id-token: write
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.13" }
+      # Its npm is recent enough for trusted publishing (11.5.1).
+      - uses: actions/setup-node@v5
+        with: { node-version: 24, package-manager-cache: false }
+      - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
+      - uses: actions/download-artifact@v4
+        with: { name: dist, path: dist }
+      - run: python tools/packaging/checksums.py dist ${{ needs.packages.outputs.digest }}
+      - run: make publish-check
+      - run: make publish REGISTRIES=maven
+        env:
+          MAVEN_CENTRAL_USERNAME: ${{ secrets.MAVEN_CENTRAL_USERNAME }}
+          MAVEN_CENTRAL_PASSWORD: ${{ secrets.MAVEN_CENTRAL_PASSWORD }}
+          MAVEN_SIGNING_KEY: ${{ secrets.MAVEN_SIGNING_KEY }}
+          MAVEN_SIGNING_PASSPHRASE: ${{ secrets.MAVEN_SIGNING_PASSPHRASE }}
+      - id: crates
+        uses: rust-lang/crates-io-auth-action@v1
+      - run: make publish REGISTRIES=crates
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ steps.crates.outputs.token }}
+      - run: make publish REGISTRIES="pypi npm"
+      - run: make publish REGISTRIES=github
+        env:
+          GH_TOKEN: ${{ github.token }}
+      - name: Run make publish REGISTRIES=swift
         run: |
-          mkdir out
-          archive=$(basename dist/swift/*.tar.gz)
-          tar -xzf "dist/swift/$archive"
-          cp -R QuorumliteFFIFFI.xcframework quorumlite-swift
-          tar -czf "out/$archive" quorumlite-swift
-      - uses: actions/upload-artifact@v4
-        with: { name: swift, path: out }
+          git config --global url.git@github.com:.pushInsteadOf https://github.com/
+          eval "$(ssh-agent)"
+          printenv SWIFT_DEPLOY_KEY | ssh-add -
+          make publish REGISTRIES=swift
+        env:
+          SWIFT_DEPLOY_KEY: ${{ secrets.SWIFT_DEPLOY_KEY }}

@@ -19,12 +19,16 @@ const { values: options, positionals } = parseArgs({
 if (options.out === undefined) throw new Error("say where the packages are to be: --out DIR");
 const main = JSON.parse(readFileSync(join(PACKAGE, "package.json"), "utf8"));
 const { version, license, engines } = main;
+// npm accepts the provenance of a package only from the repository that its manifest names.
+const home = process.env.QUORUMLITE_URL;
+const origin = home ? { repository: { type: "git", url: `git+${home}.git` } } : {};
 
 /** Packs a folder with this manifest, the licences, and the files that `fill` adds. */
 function pack(manifest, fill) {
   const dir = mkdtempSync(join(tmpdir(), "quorumlite-"));
   try {
-    writeFileSync(join(dir, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
+    const text = JSON.stringify({ ...manifest, ...origin }, null, 2);
+    writeFileSync(join(dir, "package.json"), `${text}\n`);
     for (const name of ["LICENSE-MIT", "LICENSE-APACHE"]) {
       cpSync(join(dirname(PACKAGE), name), join(dir, name));
     }

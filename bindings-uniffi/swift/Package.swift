@@ -3,6 +3,7 @@
 import Foundation
 import PackageDescription
 
+// Libraries begin.
 // Generated/ has the Swift that UniFFI generates, and an artifact bundle with the native library and
 // its C header: build.sh makes it, and a released package comes with it.
 let bundle = "Generated/QuorumliteFFIFFI.artifactbundle"
@@ -44,6 +45,7 @@ if let binary {
         .unsafeFlags(["-Xlinker", "--allow-shlib-undefined"], .when(platforms: [.linux])),
     ]
 }
+// Libraries end.
 linking += ["m", "dl", "pthread"].map { .linkedLibrary($0, .when(platforms: [.linux])) }
 linking += ["Security", "CoreFoundation"].map {
     .linkedFramework($0, .when(platforms: [.macOS, .iOS]))

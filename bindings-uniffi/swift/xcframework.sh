@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Makes QuorumliteFFIFFI.xcframework, with which the package works on iOS, the iOS simulator and macOS:
 # the static library for each, with the C header. Then Package.swift takes it instead of
-# the artifact bundle. Needs macOS with Xcode, and Rust; adds the targets to Rust by itself. For a release, copy it
-# into the folder NATIVE of package.sh.
+# the artifact bundle. Needs macOS with Xcode, and Rust; adds the targets to Rust by itself. A release takes it
+# through `make packages MOBILE=...`.
 #
 # NOT RUN ON LINUX, where there is no xcodebuild: nor by the tests of this repository.
 set -euo pipefail

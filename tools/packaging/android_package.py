@@ -7,7 +7,7 @@ native libraries of all desktop platforms into the application.
 import hashlib
 import os
 import re
-import time
+import shutil
 import zipfile
 from pathlib import Path
 
@@ -15,7 +15,7 @@ import mobile_toolchain
 import notices
 import project
 from mobile_toolchain import ANDROID_ABIS, BUILD, LIBRARY
-from project import ROOT, TARGET, run, say
+from project import ROOT, TARGET, run, say, write_zip
 from targets import Target
 
 ANDROID = ROOT / "bindings-uniffi/android"
@@ -88,15 +88,6 @@ def read_zip(path):
         return {name: archive.read(name) for name in archive.namelist() if not name.endswith("/")}
 
 
-def write_zip(path, files, compression=zipfile.ZIP_DEFLATED):
-    path.parent.mkdir(parents=True, exist_ok=True)
-    with zipfile.ZipFile(path, "w") as archive:
-        for name, content in sorted(files.items()):
-            entry = zipfile.ZipInfo(name, time.gmtime(project.epoch())[:6])
-            archive.writestr(entry, content, compression)
-    return path
-
-
 def compile_kotlin(name, sources, libraries, plugins=()):
     """Returns the jar."""
     say(f"compiling {name}")
@@ -130,12 +121,37 @@ def assemble(libraries, repository):
     targets = [Target(triple, "android") for triple in ANDROID_ABIS.values()]
     files |= {"R.txt": "", "THIRD-PARTY-LICENSES": notices.licenses(targets)}
 
-    folder = repository / "io/quorumlite/quorumlite-android" / project.version()
-    aar = write_zip(folder / f"quorumlite-android-{project.version()}.aar", files)
-    about = [f"<{tag}>{jar_setting(tag)}</{tag}>" for tag in ("description", "licenses")]
-    extra = "\n  ".join(["<packaging>aar</packaging>", *about])
-    aar.with_suffix(".pom").write_text(pom(DEPENDENCIES, extra))
+    aar = write_zip(artifact(repository, "quorumlite-android", ".aar"), files)
+    aar.with_suffix(".pom").write_text(published_pom())
     return aar
+
+
+def artifact(repository, name, ending):
+    version = project.version()
+    return repository / "io/quorumlite" / name / version / f"{name}-{version}{ending}"
+
+
+def published_pom():
+    """It has the fields that Maven Central requires, with the values of the jar's pom."""
+    copied = ["description", "url", "licenses", "developers", "scm"]
+    fields = ["<packaging>aar</packaging>", "<name>quorumlite-android</name>"]
+    fields += [f"<{tag}>{jar_setting(tag)}</{tag}>" for tag in copied]
+    text = pom(DEPENDENCIES, "\n  ".join(fields)).replace("${quorumlite.url}", project.url())
+    return text.replace("${quorumlite.scm}", f"{project.url()}.git")
+
+
+def add_to_release(built, repository):
+    """Copies the AAR and its pom from the repository `built` to the one that has the jar.
+
+    Maven Central also requires sources and documentation. They are the jar's, as are most classes.
+    """
+    shutil.copytree(built, repository, dirs_exist_ok=True)
+    sources = read_zip(artifact(repository, "quorumlite", "-sources.jar"))
+    own = ANDROID / "src/main/kotlin"
+    sources |= {path.relative_to(own).as_posix(): path.read_bytes() for path in own.rglob("*.kt")}
+    write_zip(artifact(repository, "quorumlite-android", "-sources.jar"), sources)
+    names = ["quorumlite", "quorumlite-android"]
+    shutil.copy(*(artifact(repository, name, "-javadoc.jar") for name in names))
 
 
 def main():

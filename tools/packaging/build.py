@@ -1,7 +1,6 @@
-"""Builds all release packages into dist/ (make packages; docs/reference/platforms.md)."""
+"""Builds all release packages into dist/ (make packages; docs/releasing.md)."""
 
 import argparse
-import hashlib
 import json
 import os
 import platform
@@ -9,10 +8,13 @@ import shutil
 import sys
 from pathlib import Path
 
+import android_package
+import checksums
 import native
 import notices
 import project
 import release_check
+import swift_repository
 import tool_packages
 from native import NATIVE
 from project import ROOT, TARGET, PackagingError, run, say
@@ -77,6 +79,7 @@ def swift(targets, out, _):
     if any(target.is_glibc for target in targets):
         say("the Swift package")
         run("bindings-uniffi/swift/package.sh", NATIVE, out)
+        swift_repository.split(out / f"quorumlite-swift-{project.version()}.tar.gz", out)
 
 
 def crates(_targets, out, _):
@@ -102,15 +105,9 @@ def tool(targets, out, third_party):
 KINDS = {kind.__name__: kind for kind in [python, npm, maven, swift, crates, tool]}
 
 
-def write_checksums(dist):
-    files = sorted(path for path in dist.rglob("*") if path.is_file() and path.name != "SHA256SUMS")
-    lines = [
-        f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.relative_to(dist)}\n"
-        for path in files
-    ]
-    (dist / "SHA256SUMS").write_text("".join(lines))
-    for path in files:
-        if path.stat().st_size > 100_000:
+def print_sizes(dist):
+    for path in sorted(dist.rglob("*")):
+        if path.is_file() and path.stat().st_size > 100_000:
             print(f"{path.stat().st_size / 1e6:6.1f} MB  {path.relative_to(dist)}")
 
 
@@ -122,12 +119,17 @@ def main():
     parser.add_argument(
         "--jobs", type=int, default=os.cpu_count(), help="targets at a time; each needs 2.3 GB"
     )
+    parser.add_argument(
+        "--mobile",
+        type=Path,
+        help="a folder with the artifacts of mobile.yml, as android/ and xcframework/",
+    )
     args = parser.parse_args()
     if args.jobs < 1:
         parser.error("--jobs is at least 1")
     if sys.platform != "linux":
         raise PackagingError(
-            "the packages of all platforms are built on Linux: see docs/reference/platforms.md"
+            "the packages of all platforms are built on Linux: see docs/releasing.md"
         )
     if problems := release_check.inconsistencies(ROOT):
         raise PackagingError("\n".join(problems))
@@ -142,6 +144,8 @@ def main():
     NATIVE.mkdir(parents=True)
     third_party = notices.licenses(TARGETS.values())
     (NATIVE / "THIRD-PARTY-LICENSES").write_text(third_party)
+    if args.mobile:
+        shutil.copytree(args.mobile / "xcframework", NATIVE / swift_repository.FRAMEWORK)
 
     for kind in args.kinds:
         shutil.rmtree(dist / kind, ignore_errors=True)
@@ -153,10 +157,13 @@ def main():
         native.WHEEL_LICENSES.unlink()
     for kind in args.kinds:
         KINDS[kind](targets, dist / kind, third_party)
+    if args.mobile and "maven" in args.kinds:
+        android_package.add_to_release(args.mobile / "android", dist / "maven")
     (dist / "quorumlite.cdx.json").write_text(notices.sbom(TARGETS.values()))
     warning = "" if native.PROFILE == "dist" else f"NO RELEASE: built as {native.PROFILE}.\n\n"
     (dist / "RELEASE-NOTES.md").write_text(warning + release_check.notes(ROOT))
-    write_checksums(dist)
+    checksums.write(dist)
+    print_sizes(dist)
 
 
 if __name__ == "__main__":

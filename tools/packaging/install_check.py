@@ -1,7 +1,7 @@
 """Installs what is in dist/ as a new user would, and follows the getting-started pages.
 
 Most of it happens in bare roots without a compiler, so it needs root
-(make package-check-install; docs/reference/platforms.md). An install that takes more than ten
+(make package-check-install; docs/releasing.md). An install that takes more than ten
 seconds is a failure, but under emulation.
 """
 
@@ -16,6 +16,7 @@ import zipfile
 from pathlib import Path
 
 import feature_check
+import host_check
 import native
 import npm_registry
 import pages
@@ -239,45 +240,13 @@ def maven(dist):
         return installed(seconds)
 
 
-JDBC = """\
-public class Jdbc {
-    public static void main(String[] arguments) throws Exception {
-        try (var connection = java.sql.DriverManager.getConnection("jdbc:quorumlite:jdbc-data");
-                var rows = connection.createStatement().executeQuery("SELECT 6 * 7")) {
-            while (rows.next()) System.out.println(rows.getInt(1));
-        }
-    }
-}
-"""
-
-
 def java(dist, root, command):
-    """Compiles the tutorial's program and JDBC, and runs them in `root` with `command`."""
+    """Compiles the Java programs here, and runs them in `root` with `command`."""
     with Machine(dist) as here, Machine(dist, root) as there:
-        # The driver's own pom must bring sqlite-jdbc.
-        driver = (
-            "<dependencies><dependency><groupId>io.quorumlite</groupId>"
-            "<artifactId>quorumlite-jdbc</artifactId>"
-            f"<version>{project.version()}</version></dependency>"
-        )
-        pom = pages.code("kotlin", "xml pom").replace("<dependencies>", driver, 1)
-        (here.home / "pom.xml").write_text(pom)
-        (here.home / "App.java").write_text(pages.code("kotlin", "java app"))
-        (here.home / "Jdbc.java").write_text(JDBC)
-        # Use this release's jar, even if Maven has cached an earlier one.
-        others = "-DexcludeGroupIds=io.quorumlite -DoutputDirectory=app"
-        kept = WORK / "m2"
-        shutil.rmtree(kept / "io/quorumlite", ignore_errors=True)
-        here.run(
-            "ln -s dist/maven repository\n"
-            f"mvn -q -B -Dmaven.repo.local={kept} dependency:copy-dependencies {others}\n"
-            f"cp repository/io/quorumlite/*/*/*-{project.version()}.jar app\n"
-            "javac --release 11 -cp 'app/*' *.java && jar cf app/app.jar *.class"
-        )
+        host_check.compile_java(dist, here.home)
         shutil.copytree(here.home / "app", there.home / "app")
-        expected = "70 left\nann 70\nSQLITE_CONSTRAINT_PRIMARYKEY\n"
-        pages.prints(there, command("-cp 'app/*' App"), expected)
-        pages.prints(there, command("-cp 'app/*' Jdbc"), "42\n")
+        for name, expected in host_check.JAVA_OUTPUT.items():
+            pages.prints(there, command(f"-cp 'app/*' {name}"), expected)
     return "the Java API and the JDBC driver work"
 
 
@@ -438,7 +407,7 @@ CASES = {
     "node-arm": lambda dist: on_arm(node, dist, "node", "npm"),
     "node-windows": node_under_wine,
     "maven": maven,
-    "java": lambda dist: java(dist, None, lambda arguments: f"java {arguments}"),
+    "java": lambda dist: host_check.check("java", dist),
     "java-musl": java_on_musl,
     "java-arm": java_on_arm,
     "java-windows": java_under_wine,

@@ -63,6 +63,10 @@ class Machine:
 
 
 def kill(shell):
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(shell.pid, signal.SIGKILL)
+    # macOS answers with a PermissionError for a group whose processes have ended.
+    with contextlib.suppress(ProcessLookupError, PermissionError):
+        if os.name == "nt":
+            shell.kill()
+        else:
+            os.killpg(shell.pid, signal.SIGKILL)
     shell.wait()

@@ -23,7 +23,6 @@ from android_package import (
     jars,
     read_zip,
     resolve,
-    write_zip,
 )
 from mobile_toolchain import (
     ANDROID_ABIS,
@@ -34,7 +33,7 @@ from mobile_toolchain import (
     PAGE_SIZE,
     SOURCES,
 )
-from project import ROOT, TARGET, PackagingError, run, say
+from project import ROOT, TARGET, PackagingError, run, say, write_zip
 from targets import TARGETS
 
 # The target is missed (docs/reference/platforms.md). The limit keeps the library from growing

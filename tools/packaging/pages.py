@@ -22,9 +22,8 @@ import snippets
 from machine import Machine, kill
 from project import ROOT, PackagingError, run, say
 
-WROTE_AND_READ = re.compile(
-    r"[1-9]\d* rows; n[123] leads|\[\[Integer\([1-9]\d*\)\]\]; Some.* leads"
-)
+# The second form is Rust's.
+WROTE_AND_READ = re.compile(r"(?:\[\[Integer\()?([1-9]\d*)(?: rows|\)\]\]); .*n([123]).* leads")
 
 
 def blocks(path):
@@ -74,32 +73,38 @@ def install(machine, before, command):
     return time.monotonic() - begun
 
 
-def cluster(machine, command):
-    """Runs three members, kills one, checks that the others continue, and restarts it."""
+def cluster(start):
+    """Runs three members, kills the leader, checks that the others continue, and restarts it.
+
+    `start` takes a member's number and returns its process.
+    """
     members = {}
 
-    def wait_for_progress(number, times=1):
+    def wait_for(number, what, holds):
+        """Returns the first count of rows and leader that the member prints and `holds` accepts."""
         timer = threading.Timer(180, kill, [members[number]])
         timer.start()
         lines = []
         try:
             for line in members[number].stdout:
                 lines.append(line)
-                times -= bool(WROTE_AND_READ.match(line))
-                if times == 0:
-                    return
+                if (found := WROTE_AND_READ.match(line)) and holds(*map(int, found.groups())):
+                    return int(found[1]), int(found[2])
         finally:
             timer.cancel()
-        raise PackagingError(f"member {number} makes no progress:\n{''.join(lines)}")
+        raise PackagingError(f"member {number} does not {what}:\n{''.join(lines)}")
 
     try:
-        members = {number: machine.start(f"{command} {number}") for number in (1, 2, 3)}
-        for number in members:
-            wait_for_progress(number)
-        kill(members[1])
-        wait_for_progress(2, times=3)
-        members[1] = machine.start(f"{command} 1")
-        wait_for_progress(1)
+        members = {number: start(number) for number in (1, 2, 3)}
+        leaders = [wait_for(number, "write and read", lambda *_: True)[1] for number in members]
+        if leaders == list(members):
+            raise PackagingError("each member leads a cluster of its own")
+        old = leaders[-1]
+        survivor = old % 3 + 1
+        kill(members[old])
+        count, _ = wait_for(survivor, "get a new leader", lambda _, leader: leader != old)
+        members[old] = start(old)
+        wait_for(old, "catch up", lambda rows, _: rows > count)
     finally:
         for member in members.values():
             kill(member)
@@ -116,7 +121,7 @@ def python(machine):
     prints(machine, f"{enter}python hello.py", "1 ann\n")
     prints(machine, enter + page.take("sh shell"), "ann\n")
     (app / "member.py").write_text(page.take("python cluster"))
-    cluster(machine, f"{enter}exec python -u member.py")
+    cluster(lambda number: machine.start(f"{enter}exec python -u member.py {number}"))
     page.finish()
     return seconds
 
@@ -155,7 +160,7 @@ def node(machine):
 
     prints(machine, enter + page.take("sh shell"), "ann\n")
     (app / "member.mjs").write_text(page.take("js cluster"))
-    cluster(machine, f"{enter}exec node member.mjs")
+    cluster(lambda number: machine.start(f"{enter}exec node member.mjs {number}"))
     (app / "fragments.mjs").write_text(NODE_FRAGMENTS.format(code("node", "js fragment")))
     prints(
         machine, f"{enter}NO_COLOR=1 node fragments.mjs", "2 1 false\n2 people\ninsert bob\n70\n"
@@ -177,7 +182,7 @@ def rust(machine, compile_main=None):
     prints(machine, f"cd my-app && {command}", 'Some(1) Some(Text("ann"))\n')
     (app / "src/main.rs").write_text(member)
     machine.run(f"cd my-app && {build}")
-    cluster(machine, f"cd my-app && exec {command}")
+    cluster(lambda number: machine.start(f"cd my-app && exec {command} {number}"))
     page.finish()
 
 

@@ -6,10 +6,10 @@ The version is that of the workspace in Cargo.toml. --write puts it wherever it 
 
 import argparse
 import datetime
-import hashlib
 import re
 from pathlib import Path
 
+import checksums
 import project
 from project import ROOT, PackagingError, run
 from targets import TARGETS
@@ -27,6 +27,7 @@ PLACES = {
     "bindings-uniffi/pom.xml": IN_MAVEN,
     "bindings-uniffi/*/pom.xml": IN_MAVEN,
     "examples/kotlin/pom.xml": IN_MAVEN,
+    "docs/guides/three-machines.md": rf"\nversion +{VERSION}, SQLite",
     "examples/android/build.gradle.kts": rf"quorumlite-android:{VERSION}",
 }
 # In any document: the name of a file of a release, or Gradle's or Maven's coordinates.
@@ -98,8 +99,8 @@ def inconsistencies(root):
     ]
 
 
-def unfinished(root, dist):
-    """Returns the failures of the checks that apply only to a release."""
+def unfinished_notes(root):
+    """Returns what the change log lacks for a release."""
     version, problems = project.version(root), []
     _, date, text = newest_section(root)
     try:
@@ -108,42 +109,75 @@ def unfinished(root, dist):
         problems.append(f"CHANGELOG.md says `{date}` of {version}: put the date of the release")
     if not text.strip():
         problems.append(f"CHANGELOG.md says nothing of {version}")
+    if re.search(r"^## Unreleased\n+(?!## )\S", (root / "CHANGELOG.md").read_text(), re.M):
+        problems.append("CHANGELOG.md has unreleased changes: give them a version and a date")
+    return problems
+
+
+def unfinished(root, dist):
+    """Returns the reasons for which the packages in `dist` are not a release."""
+    version, problems = project.version(root), []
     if not (dist / "SHA256SUMS").exists():
-        return [*problems, f"{dist} has no SHA256SUMS: make packages"]
+        return [f"{dist} has no SHA256SUMS: make packages"]
     if (dist / "RELEASE-NOTES.md").read_text() != notes(root):
         problems.append(
             "the packages are a trial, or CHANGELOG.md has changed since: make packages"
         )
-    listed = dict(line.split("  ")[::-1] for line in (dist / "SHA256SUMS").read_text().splitlines())
-    there = {str(path.relative_to(dist)) for path in dist.rglob("*") if path.is_file()}
+    problems += [f"{difference}: make packages" for difference in checksums.differences(dist)]
+    there = {path.relative_to(dist).as_posix() for path in dist.rglob("*") if path.is_file()}
     # A wheel says 1.0.0rc1 for 1.0.0-rc.1.
     release = version.split("-")[0]
-    for name in sorted((there | set(listed)) - {"SHA256SUMS"}):
-        actual = name in there and hashlib.sha256((dist / name).read_bytes()).hexdigest()
-        if listed.get(name) != actual:
-            problems.append(f"{name} is not what SHA256SUMS says: make packages")
-        elif (said := re.search(r"\d+\.\d+\.\d+", name)) and said[0] != release:
+    for name in sorted(there):
+        if (said := re.search(r"\d+\.\d+\.\d+", name)) and said[0] != release:
             problems.append(f"{name} is of another version: make packages")
-    for target in TARGETS.values():
-        if f"npm/quorumlite-{target.npm}-{version}.tgz" not in there:
-            problems.append(f"nothing was built for {target.triple}: make packages")
+        if name.endswith(".pom") and project.PLACEHOLDER_URL in (dist / name).read_text():
+            problems.append(f"{name} has a placeholder for its URL: set QUORUMLITE_URL")
+    for name in sorted(set(required(version)) - there):
+        problems.append(f"{name} is missing: make packages, with all targets and MOBILE")
     return problems
+
+
+def required(version):
+    """The files that show that no platform was left out."""
+    return [
+        *(f"npm/quorumlite-{target.npm}-{version}.tgz" for target in TARGETS.values()),
+        f"maven/io/quorumlite/quorumlite-android/{version}/quorumlite-android-{version}.aar",
+        "swift/QuorumliteFFIFFI.xcframework.zip",
+    ]
+
+
+def wrong_tag(tag):
+    """Returns the reason, if any, for which `tag` cannot release the commit that is checked out."""
+    if tag != project.tag():
+        return [f"the tag is {tag}, but Cargo.toml calls for {project.tag()}"]
+    if tag not in run("git", "tag", "--points-at", "HEAD", capture=True).split():
+        return [f"this commit does not have the tag {tag}"]
+    return []
+
+
+def check(tag=None, dist=None):
+    problems = inconsistencies(ROOT)
+    if tag:
+        problems += wrong_tag(tag)
+    if tag or dist:
+        problems += unfinished_notes(ROOT)
+    if dist:
+        problems += unfinished(ROOT, dist)
+        if run("git", "status", "--porcelain", capture=True):
+            problems.append("not everything is committed")
+    if problems:
+        raise PackagingError("\n  ".join(["not ready for release:", *problems]))
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--write", action="store_true", help="propagate Cargo.toml's version")
     parser.add_argument("--dist", type=Path, help="check the release in this folder too")
+    parser.add_argument("--tag", help="check that this tag can release this commit")
     args = parser.parse_args()
     if args.write:
         write(ROOT)
-    problems = inconsistencies(ROOT)
-    if args.dist:
-        problems += unfinished(ROOT, args.dist)
-        if run("git", "status", "--porcelain", capture=True):
-            problems.append("not everything is committed")
-    if problems:
-        raise PackagingError("\n  ".join(["not ready for release:", *problems]))
+    check(args.tag, args.dist)
 
 
 if __name__ == "__main__":

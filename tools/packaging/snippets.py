@@ -38,7 +38,7 @@ LINUX_ONLY = {"folders"}
 EXCLUDED = re.compile(
     r"getting-started-.*|kotlin|node|rust|swift"  # run in the tutorials' projects
     r"|extension"  # compiles a Go program, so `make docs-test-extension` runs it
-    r"|applications|performance|platforms|testing"  # they build this repository
+    r"|applications|performance|platforms|releasing|testing"  # they build this repository
 )
 # These start web servers or clusters.
 SLOW = re.compile(

@@ -1,7 +1,8 @@
-# Releases (docs/reference/platforms.md). Included by the top-level Makefile.
+# Releases (docs/releasing.md). Included by the top-level Makefile.
 
 PACKAGING := $(TARGET)/packaging/venv
-PACKAGE_FLAGS = $(if $(TARGETS),--targets $(TARGETS)) $(if $(KINDS),--kinds $(KINDS)) $(if $(JOBS),--jobs $(JOBS))
+PACKAGE_FLAGS = $(if $(TARGETS),--targets $(TARGETS)) $(if $(KINDS),--kinds $(KINDS)) $(if $(JOBS),--jobs $(JOBS)) \
+	$(if $(MOBILE),--mobile $(abspath $(MOBILE)))
 
 $(PACKAGING)/stamp: tools/packaging/requirements.txt
 	$(PYTHON) -m venv $(PACKAGING)
@@ -11,7 +12,7 @@ $(PACKAGING)/stamp: tools/packaging/requirements.txt
 # Several of its stages need this, and two may run at the same time.
 test-full: $(PACKAGING)/stamp
 
-packages: $(PACKAGING)/stamp $(STAMPS)/node-tools $(TOOLS)/cargo-deb ## Build the packages into dist/ (TARGETS, KINDS, JOBS)
+packages: $(PACKAGING)/stamp $(STAMPS)/node-tools $(TOOLS)/cargo-deb ## Build the packages into dist/ (TARGETS, KINDS, JOBS, MOBILE)
 	$(PACKAGING)/bin/python tools/packaging/build.py $(PACKAGE_FLAGS)
 
 release-version: ## Copy the version in Cargo.toml to every file that repeats it
@@ -20,6 +21,33 @@ release-version: ## Copy the version in Cargo.toml to every file that repeats it
 # Needs the NDK, in ANDROID_NDK_HOME.
 android-package: $(PACKAGING)/stamp kotlin-build ## Build the Android library
 	$(PACKAGING)/bin/python tools/packaging/android_package.py
+
+# ---- Publishing
+
+PUBLISHING := $(TARGET)/packaging/publishing
+PUBLISH = $(PUBLISHING)/bin/python tools/packaging/publish.py $(if $(REGISTRIES),--registries $(REGISTRIES))
+
+$(PUBLISHING)/stamp: tools/packaging/publish-requirements.txt
+	$(PYTHON) -m venv $(@D)
+	$(DOWNLOAD) $(@D)/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
+	touch $@
+
+$(PUBLISHING)/local-registries: $(PUBLISHING)/stamp
+	$(DOWNLOAD) $(@D)/bin/python -m pip install --quiet --disable-pip-version-check pypiserver==2.4.3 'pytest>=8'
+	$(if $(HAVE_NODE),$(DOWNLOAD) npm install --silent --ignore-scripts --prefix $(@D) verdaccio@6.2.9)
+	touch $@
+
+check-tools: $(PUBLISHING)/local-registries
+
+publish-rehearsal: $(PUBLISHING)/local-registries ## Publish dist/ to registries on this machine
+	$(PUBLISHING)/bin/twine check --strict dist/python/*
+	QUORUMLITE_DIST=dist $(PUBLISHING)/bin/python -m pytest -ra tools/packaging/test_publish.py $(PYTEST_FLAGS)
+
+publish-check: $(PUBLISHING)/stamp ## Compare dist/ with what the public registries have (REGISTRIES)
+	$(PUBLISH) --check
+
+publish: $(PUBLISHING)/stamp ## Publish dist/ to the public registries (REGISTRIES)
+	$(PUBLISH)
 
 # ---- rqlite's clients (docs/guides/moving-from-rqlite.md)
 
@@ -69,6 +97,9 @@ package-check-reproducible: $(PACKAGING)/stamp $(TOOLS)/cargo-deb ## Build the p
 
 package-check-install: $(PACKAGING)/stamp ## Install the packages as a new user would and follow the tutorials (CASES)
 	$(PACKAGING)/bin/python tools/packaging/install_check.py $(if $(CASES),--cases $(CASES))
+
+package-check-host: ## Install the packages for this machine and form clusters, without root (LANGUAGES)
+	$(PYTHON) tools/packaging/host_check.py $(if $(LANGUAGES),--languages $(LANGUAGES))
 
 package-check-release: ## Check that the documents, packages and versions agree
 	$(PYTHON) tools/packaging/release_check.py --dist dist

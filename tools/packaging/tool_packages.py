@@ -92,7 +92,7 @@ def pack_deb(target, tree, out):
     """Adds the files that only Debian needs. core/cli/Cargo.toml describes the package."""
     # So that 1.0.0-rc.1 comes before 1.0.0.
     version = project.version().replace("-", "~")
-    maintainer = os.environ.get("DEB_MAINTAINER", "Quorumlite <team@quorumlite.example>")
+    maintainer = os.environ.get("DEB_MAINTAINER") or "Quorumlite <team@quorumlite.example>"
     date = email.utils.formatdate(project.epoch())
     changelog = CHANGELOG.format(version=version, maintainer=maintainer, date=date)
     write(tree / "share/doc/quorumlite/changelog.gz", gzipped(changelog.encode()))

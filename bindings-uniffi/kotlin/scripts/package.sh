@@ -5,10 +5,10 @@
 # NATIVE has THIRD-PARTY-LICENSES, and for each target of Rust a folder of that name with the shared library. Of two
 # for Windows, msvc's is taken.
 #
-#   SOURCE_DATE_EPOCH                the time of all files in the jars; by default that of the last commit
-#   QUORUMLITE_URL, QUORUMLITE_SCM   the project's home and its git repository, for the pom
-#   BINDGEN                          see ../../bindgen/generate.sh
-#   MAVEN_ARGS_EXTRA                 further arguments for Maven
+#   SOURCE_DATE_EPOCH   the time of all files in the jars; by default that of the last commit
+#   QUORUMLITE_URL      the project's repository on GitHub, for the pom
+#   BINDGEN             see ../../bindgen/generate.sh
+#   MAVEN_ARGS_EXTRA    further arguments for Maven
 set -eu
 [ $# = 2 ] || { echo "usage: $0 NATIVE OUT" >&2; exit 2; }
 umask 022
@@ -46,7 +46,7 @@ cp "$root"/LICENSE-* "$build/sources/META-INF"
 # shellcheck disable=SC2086
 mvn -q -B -Dstyle.color=never -f "$kotlin/../pom.xml" -P release package ${MAVEN_ARGS_EXTRA-} \
     "-Dquorumlite.target=$build" "-Dproject.build.outputTimestamp=$epoch" \
-    ${QUORUMLITE_URL:+"-Dquorumlite.url=$QUORUMLITE_URL"} ${QUORUMLITE_SCM:+"-Dquorumlite.scm=$QUORUMLITE_SCM"}
+    ${QUORUMLITE_URL:+"-Dquorumlite.url=$QUORUMLITE_URL"} ${QUORUMLITE_URL:+"-Dquorumlite.scm=$QUORUMLITE_URL.git"}
 
 # The drivers' parent is not released: their poms are flattened.
 rm -r "$build/quorumlite-drivers"
