@@ -33,7 +33,7 @@ cat "$native/THIRD-PARTY-LICENSES" >"$resources/META-INF/THIRD-PARTY-LICENSES"
 
 # All are of the same sources, which the generated code checks when it loads one. Linux's is read where there is one.
 read_from=
-for folder in "$native"/*/; do
+for folder in "$native"/*-*-*/; do
     [ -d "$folder" ] || { echo "$native has no folder with a library" >&2; exit 1; }
     library=$(sh "$kotlin/scripts/place.sh" "$(basename "$folder")" "$folder" "$resources")
     case $read_from in *.so) ;; *) read_from=$library ;; esac
