@@ -25,7 +25,6 @@ import roots
 import snippets
 from machine import Machine, kill
 from project import ROOT, WORK, PackagingError, run, say
-from targets import TARGETS
 
 SECONDS = 10
 WINE = ROOT / "tools/packaging/wine.sh"
@@ -78,6 +77,8 @@ def node(dist, root, is_emulated=False):
 
 def node_managers(dist):
     """Each package manager must install the right platform package and make it resolvable."""
+    main = npm_registry.manifest(dist / f"npm/quorumlite-{project.version()}.tgz")
+    platforms = main["optionalDependencies"]
     with Machine(dist) as machine, npm_registry.serve(dist / "npm") as url:
         managers = {"npm": "npm@11", "pnpm": "pnpm@10", "yarn": "yarn@1"}
         machine.run(f"npm install --prefix tools {' '.join(managers.values())}")
@@ -93,7 +94,7 @@ def node_managers(dist):
             pages.prints(machine, f"{enter}node hello.mjs", "1 ann\n")
             # The lock file must list all platforms to work on other machines.
             lock = machine.run(f"{enter}cat *lock*")
-            if lacking := [target.npm for target in TARGETS.values() if target.npm not in lock]:
+            if lacking := [platform for platform in platforms if platform not in lock]:
                 raise PackagingError(f"the lock file of {name} lacks {', '.join(lacking)}")
     return ", ".join(managers.values())
 
