@@ -1,21 +1,25 @@
 """Runs a Django and a standby application on three machines under load and faults."""
 
 import argparse
+import functools
 import itertools
 import json
 import math
 import os
+import resource
 import time
 import traceback
-from collections import Counter
+from collections import Counter, defaultdict
 
-from . import checks, resources
+from . import checks, resources, tenants
 from .deployment import Deployment
 from .faults import FAULTS, move_standby
 from .load import Load
 from .shop import DATABASES
 
 SAMPLES = 60
+# The default of `ulimit -n` on most Linux systems.
+DESCRIPTORS = 1024
 
 
 def log(message):
@@ -34,10 +38,12 @@ class Run:
         self.permissions = []
         self.limits = []
         self.reported = 0
-        log(f"starting with {options.rows:,} rows; the logs are in {os.getcwd()}")
-        self.deployment = Deployment(options.rows, self.seconds, options.round_trip / 1000)
+        log(f"starting with {options.rows:,} rows and {options.tenants:,} tenants")
+        log(f"the logs are in {os.getcwd()}")
+        round_trip = options.round_trip / 1000
+        self.deployment = Deployment(options.rows, options.tenants, self.seconds, round_trip)
         self.machines = self.deployment.machines
-        self.load = Load(self.deployment, options.rate)
+        self.load = Load(self.deployment, options.rate, self.seconds)
 
     def allow(self, machines, clients, codes):
         names = [machine.name for machine in machines]
@@ -62,6 +68,7 @@ class Run:
             log(f"  NOT PERMITTED: {violation}")
 
     def sample(self):
+        self.load.check_clients()
         sample = resources.sample(self.deployment)
         record("resources", [{"time": time.time()} | {" ".join(k): v for k, v in sample.items()}])
         return sample
@@ -111,14 +118,14 @@ class Run:
         for _ in range(SAMPLES):
             time.sleep(self.seconds / 3 / SAMPLES)
             samples.append(self.sample())
-        trends = sorted(checks.trends(samples).items())
+        trends = sorted(trend for trend in checks.trends(samples).items() if any(trend[1]))
         for subject, group in itertools.groupby(trends, lambda trend: trend[0][0]):
             log(f"  {subject}: " + ", ".join(f"{k[1]} {a:.0f} to {b:.0f}" for k, (a, b) in group))
         return samples
 
     def results(self):
         """Runs the test. Yields the name of each check and its violations."""
-        deployment, requests, rows = self.deployment, self.load.requests, self.options.rows
+        requests = self.load.requests
         self.inject_faults()
         under_load = time.time()
         samples = self.measure()
@@ -127,38 +134,68 @@ class Run:
         yield "requests failed only where permitted", checks.failures(requests, self.permissions)
         yield "memory, descriptors, threads and disk overhead are flat", checks.flat(samples)
         yield "the other machines served in time", checks.pauses(requests, self.limits)
+        yield from self.standby_results()
+        yield from self.django_results(under_load)
 
+    def standby_results(self):
+        requests = [request for request in self.load.requests if request.database == "standby"]
+        files = [machine.standby_file for machine in self.machines]
+        yield "standby: no write was lost or doubled", checks.exactly_once(files[0], requests, 0)
+        yield "standby: the live files match", checks.same_content(*files)
+        yield "standby: it has moved", checks.moved(requests)
+        inventories = self.deployment.inventories()
+        name = f"standby: each row had its file at all {len(inventories)} starts"
+        yield name, checks.takeovers(inventories, requests)
+        for machine in self.machines:
+            name = f"standby: each row has its file on {machine.name}"
+            yield name, checks.final_files(machine.standby_file, machine.uploads)
+
+    def django_results(self, under_load):
+        deployment, requests = self.deployment, defaultdict(list)
+        for request in self.load.requests:
+            requests[request.database].append(request)
+        for replica in deployment.replica, deployment.device:
+            yield f"no write of the {replica.name} was rejected", replica.rejected_writes()
         deployment.wait_until_healthy()
-        copies = {name: deployment.copies(name) for name in DATABASES}
-        mirror = deployment.receiver.mirror
-        yield "the webhook's receiver matches", checks.webhook(copies["main"][0], mirror)
-        system = self.machines[0].directory / resources.SYSTEM_DATABASE
-        yield "the system database is small", checks.system_database(system, requests)
+        deployment.device.wait_for_writes(deployment.find("leader"))
+        for machine in self.machines:
+            machine.wait_until_ready()
+        copies = {name: deployment.copies(name) for name in deployment.databases}
+        final = {name: paths[0] for name, paths in copies.items()}
 
         def exactly_once(name, path, until=math.inf):
-            own = [request for request in requests if request.database == name]
-            return checks.exactly_once(path, own, rows if name == "main" else 0, until)
+            old_rows = self.options.rows if name == "main" else 0
+            return checks.exactly_once(path, requests[name], old_rows, until)
 
-        for name, (first, *others) in copies.items():
-            yield f"{name}: no write was lost or doubled", exactly_once(name, first)
-            yield f"{name}: the nodes and the replica match", checks.same_content(first, *others)
-            files = [machine.directory / deployment.files[name] for machine in self.machines]
-            yield f"{name}: the live files match", checks.same_content(first, *files)
+        def all_match(name, paths):
+            return checks.same_content(*paths, *deployment.live_files(name))
+
+        every = f"{len(final):,} databases"
+        yield f"{every}: no write was lost or doubled", checks.in_each(final, exactly_once)
+        yield f"{every}: the copies and the live files match", checks.in_each(copies, all_match)
+        reads = self.load.device.reads
+        record("device-reads", map(vars, reads))
+        yield f"the device saw its writes in {len(reads):,} reads", checks.device_reads(reads)
+        for name in deployment.device.databases:
+            yield f"{name}: the device's writes are in order", checks.device_order(final[name])
+        mirror = deployment.receiver.mirror
+        yield "the webhook's receiver matches", checks.webhook(final["main"], mirror)
+        system = self.machines[0].directory / resources.SYSTEM_DATABASE
+        yield "the system database is small", checks.system_database(system, self.load.requests)
+
+        def as_before(name, path):
+            return checks.same_content(final[name], path)
 
         before_mistake = time.time()
         time.sleep(1)
-        for name in DATABASES:
+        for name in *DATABASES, *deployment.tenants.written:
             deployment.execute(name, "DELETE FROM shop_payment WHERE amount")
         deployment.wait_until_healthy()
-        for name, path in deployment.restore("before-mistake", before_mistake).items():
-            yield f"{name}: a restore undoes a DELETE", checks.same_content(copies[name][0], path)
-        for name, path in deployment.restore("under-load", under_load).items():
-            yield f"{name}: a restore under load is exact", exactly_once(name, path, under_load)
-
-        files = [machine.standby_file for machine in self.machines]
-        yield "standby: no write was lost or doubled", exactly_once("standby", files[0])
-        yield "standby: the live files match", checks.same_content(*files)
-        yield "standby: it has moved", checks.moved(r for r in requests if r.database == "standby")
+        restored = deployment.restore("before-mistake", before_mistake)
+        yield f"{every}: a restore undoes a DELETE", checks.in_each(restored, as_before)
+        restored = deployment.restore("under-load", under_load)
+        exact = checks.in_each(restored, functools.partial(exactly_once, until=under_load))
+        yield f"{every}: a restore under load is exact", exact
 
 
 def main():
@@ -168,12 +205,18 @@ def main():
     add, states = parser.add_argument, ["leader", "follower"]
     add("--minutes", type=float, default=60, help="extended until each fault has run once")
     add("--rows", type=int, default=1_000_000, help="the initial size of the migrated table")
-    add("--rate", type=float, default=40, help="requests per second, from all clients together")
+    add("--tenants", type=int, default=1000, help=f"databases, at least {tenants.MINIMUM}")
+    add("--rate", type=float, default=48, help="requests per second, from all clients together")
     add("--round-trip", type=float, default=2, help="milliseconds between two machines")
     add("--faults", nargs="*", choices=FAULTS, default=list(FAULTS), help="in this order")
     add("--victims", nargs="+", choices=states, default=states, help="one for each round, in turn")
+    options = parser.parse_args()
+    if options.tenants < tenants.MINIMUM:
+        parser.error(f"--tenants must be at least {tenants.MINIMUM}")
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (DESCRIPTORS, hard_limit))
     passed = True
-    for name, violations in Run(parser.parse_args()).results():
+    for name, violations in Run(options).results():
         violations = list(violations)
         log(f"FAILED {len(violations)} times: {name}" if violations else f"ok: {name}")
         for violation in violations[:10]:

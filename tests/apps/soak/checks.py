@@ -11,10 +11,12 @@ from statistics import median
 
 from common import content
 
-from .shop import DATABASES
+from .shop import DATABASES, uploads
 
 # docs/concepts/consistency.md: after any other error, a write has no effect.
 COMMIT_UNKNOWN = "SQLITE_IOERR_COMMIT_UNKNOWN"
+# The test has killed the device during this write.
+KILLED = "killed"
 MAYBE_APPLIED = {
     "TIMEOUT_MAYBE_APPLIED",
     "STOPPED_MAYBE_APPLIED",
@@ -22,7 +24,9 @@ MAYBE_APPLIED = {
     COMMIT_UNKNOWN,
     "disconnected",
     "no response",
+    KILLED,
 }
+DEVICE_PREFIX = "device-"
 COLUMNS = {
     "shop_account": ("id", "balance", "note"),
     "shop_payment": ("id", "reference", "account_id", "amount"),
@@ -33,6 +37,8 @@ GROWTH = {"memory MiB": (0.1, 2), "descriptors": (0, 16), "threads": (0, 4)}
 # docs/guides/operations.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast. Each
 # further database has its own WAL.
 DISK_OVERHEAD_MIB, WAL_MIB = 80, 8
+# docs/guides/databases.md: an active database takes about 25 descriptors, and an idle one none.
+MAXIMA = {"descriptors of one tenant": 25, "descriptors of idle tenants": 0}
 
 
 @dataclass
@@ -45,6 +51,19 @@ class Request:
     code: str | None = None  # Why it failed.
     message: str = ""
     database: str = "main"
+
+
+@dataclass
+class DeviceRead:
+    """How many of the device's own writes it has found in one database."""
+
+    database: str
+    state: str
+    restarted: bool  # Whether this is the first read after a kill.
+    accepted: int  # How many the outbox has accepted so far.
+    rows: int
+    distinct: int
+    confirmed: int  # The rows without the pending writes.
 
 
 @dataclass
@@ -135,7 +154,9 @@ def query(path, sql):
 
 def failures(requests, permissions):
     for request in requests:
-        if request.code and not any(permission.covers(request) for permission in permissions):
+        if request.code in (None, KILLED):
+            continue
+        if not any(permission.covers(request) for permission in permissions):
             seconds = request.end - request.start
             yield f"{request.client} on {request.machine}, after {seconds:.1f} s: {request.message}"
 
@@ -181,7 +202,67 @@ def same_content(path, *copies):
     expected = content(path), query(path, schema)
     for copy in copies:
         if (content(copy), query(copy, schema)) != expected:
-            yield f"{copy} differs from {path.name}"
+            yield f"{copy} differs from {path}"
+
+
+def in_each(copies, check):
+    """Runs `check(database, copy)` for many databases, and names them in its violations."""
+    for database, copy in copies.items():
+        yield from (f"{database}: {violation}" for violation in check(database, copy))
+
+
+def files_match(rows, files, interrupted=False):
+    """Each row has its exact file. Only an interrupted upload may leave a change unfinished."""
+    unfinished = set(files)
+    for name, digest, new_name, new_digest in rows:
+        unfinished.discard(name)
+        versions = [(name, digest)]
+        if new_name is not None and interrupted:
+            versions.append((name if new_name == uploads.DELETED else new_name, new_digest))
+            unfinished.discard(new_name)
+        if not any(files.get(path) == expected for path, expected in versions):
+            yield f"{name} has the wrong content" if name in files else f"{name} is missing"
+    # The application writes one file at a time.
+    if len(unfinished) > (1 if interrupted else 0):
+        yield f"these files have no row: {', '.join(sorted(unfinished))}"
+
+
+def final_files(database, folder):
+    violations = files_match(query(database, uploads.ROWS), uploads.digests(folder))
+    yield from (f"{folder}: {violation}" for violation in violations)
+    done = {action for (action,) in query(database, "SELECT action FROM upload_history")}
+    yield from (f"no upload did a {action}" for action in uploads.ACTIONS if action not in done)
+
+
+def takeovers(inventories, requests):
+    """Each instance of the standby application has found the file of every row at its start."""
+    for inventory in inventories:
+        for violation in files_match(inventory["rows"], inventory["files"], interrupted=True):
+            yield f"{inventory['machine']} at {inventory['time']:.3f}: {violation}"
+    served = sorted((r for r in requests if r.code is None), key=lambda request: request.end)
+    for old, new in itertools.pairwise(served):
+        times = (it["time"] for it in inventories if it["machine"] == new.machine)
+        if old.machine != new.machine and not any(old.start < time < new.end for time in times):
+            yield f"{new.machine} took over at {new.end:.3f} without an inventory"
+
+
+def device_reads(reads):
+    """The device sees each write that it has accepted once, whether that is pending or not."""
+    for read in reads:
+        if not read.accepted == read.rows == read.distinct:
+            yield f"the device does not see each of its writes once: {read}"
+    offline = [read for read in reads if read.state == "cut off" and read.restarted]
+    if not any(read.confirmed < read.rows for read in offline):
+        yield "the device never restarted offline with pending writes"
+    if not any(read.confirmed for read in reads):
+        yield "the device never saw one of its writes confirmed"
+
+
+def device_order(path):
+    sql = f"SELECT reference FROM shop_payment WHERE reference GLOB '{DEVICE_PREFIX}*' ORDER BY id"
+    for (first,), (second,) in itertools.pairwise(query(path, sql)):
+        if first > second:
+            yield f"{first} was applied before {second}"
 
 
 def webhook(path, mirror):
@@ -226,8 +307,11 @@ def flat(samples):
         yield "a process ended without a fault"
     for (subject, measurement), (early, late) in trends(samples).items():
         if measurement == "disk overhead MiB":
-            databases = 1 if "standby" in subject else len(DATABASES)
+            # The standby application's files are a database. The device has tenants beside "east".
+            databases = 2 if "standby" in subject else 1 if subject == "device" else len(DATABASES)
             limit = DISK_OVERHEAD_MIB + WAL_MIB * (databases - 1)
+        elif measurement in MAXIMA:
+            limit = MAXIMA[measurement]
         else:
             fraction, amount = GROWTH[measurement]
             limit = early + max(early * fraction, amount)

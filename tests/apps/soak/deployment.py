@@ -1,19 +1,21 @@
-"""The whole system: three machines, an S3 server, a webhook's receiver and a dial-out replica."""
+"""The whole system: three machines, an S3 server, a webhook's receiver, a replica and a device."""
 
+import json
 import os
 import secrets
 import shutil
 import subprocess
-import threading
 from datetime import datetime, timezone
 from pathlib import Path
 
 import quorumlite
-from device_rig import SERVERS, Network, Process
+from device_rig import SERVERS
 
-from .machines import Machine, mount, request, spawn, start_router, wait_for
+from .machines import Machine, request, spawn, start_router, wait_for
 from .receiver import Receiver
+from .replicas import Replica
 from .shop import ACCOUNTS, DATABASES
+from .tenants import Tenants
 
 KEPT_BACKUPS = 12
 S3_PORT = 8333
@@ -39,23 +41,21 @@ def start_s3():
     return {"url": "s3://backups/shop", "options": options, "key": secrets.token_hex(32)}
 
 
-class Replica(Process):
-    """A node in another process, which several threads may call."""
-
-    lock = threading.Lock()
-
-    def __call__(self, expression):
-        with self.lock:
-            return super().__call__(expression)
+def copy_path(folder, database):
+    Path(folder).mkdir(parents=True, exist_ok=True)
+    return Path(folder, f"{database.replace('/', '-')}.sqlite").resolve()
 
 
 class Deployment:
-    def __init__(self, rows, seconds, round_trip):
+    def __init__(self, rows, tenants, seconds, round_trip):
         start_router()
+        Path("inventories").mkdir()
+        self.tenants = Tenants(tenants)
+        self.databases = [*DATABASES, *self.tenants.names]
         self.rows = rows
         self.store = start_s3()
         self.receiver = Receiver(SERVERS)
-        disk_bytes = 512 * 2**20 + 500 * rows
+        disk_bytes = 2**30 + 500 * rows
         self.machines = [Machine(number, disk_bytes, round_trip) for number in (1, 2, 3)]
         self.peers = [machine.options["listen"] for machine in self.machines]
         # The run stands for a day, which has 24 full backups.
@@ -84,23 +84,21 @@ class Deployment:
             first.migrate("0001", database)
             self.execute(database, accounts, 1, ACCOUNTS)
         self.insert_old_rows()
+        first.manage_tenants("create", tenants)
+        # The path of each database within any data directory.
+        self.files = json.loads(Path("files.json").read_text())
         webhook = {"url": self.receiver.url, "credential": "shop"}
         feed = {"tables": ["shop_account", "shop_payment"], "webhook": webhook}
         first.api("PUT", "/api/webhooks/shop", feed)
-        rights = {"rights": "write", "databases": DATABASES}
-        token = first.api("POST", "/api/tokens/replica", rights)["token"]
-        mount("replica", disk_bytes)
-        network = Network(round_trip=0.03)
-        self.replica = Replica(
-            Path("replica/data"), network, role="learner", join=self.peers, token=token
-        )
-        # The path of each database within any data directory.
-        file = "node.database({!r}).query('SELECT file FROM pragma_database_list')[0][0]"
-        self.files = {
-            database: os.path.relpath(self.replica(file.format(database)), "replica/data")
-            for database in DATABASES
-        }
+        self.replica = self.start_replica("replica", disk_bytes, DATABASES)
+        on_device = ["east", *self.tenants.of_device]
+        self.device = self.start_replica("device", disk_bytes, on_device, offline_writes=True)
         self.wait_until_healthy()
+
+    def start_replica(self, name, disk_bytes, databases, **options):
+        rights = {"rights": "write", "databases": databases}
+        token = self.machines[0].api("POST", f"/api/tokens/{name}", rights)["token"]
+        return Replica(name, disk_bytes, databases, join=self.peers, token=token, **options)
 
     def execute(self, database, *statement):
         self.machines[0].api("POST", f"/db/execute?db={database}", [statement])
@@ -125,35 +123,36 @@ class Deployment:
         """Waits until the replica, the webhook and the backups have all earlier writes."""
         status = self.find("leader").status()
         index, position = status["applied_index"], status["feeds"][0]["position"]
-        for database in DATABASES:
-            self.wait_for_replica(database)
+        self.replica.wait_for_writes(self.find("leader"))
         wait_for("the webhook", lambda: self.receiver.mirror.position >= position)
         wait_for("the backups", lambda: self.find("leader").status()["backup_index"] >= index)
 
-    def wait_for_replica(self, database):
-        """Compares rows, because a replica with a token does not receive every log entry."""
-        sql = "SELECT coalesce(max(id), 0) FROM shop_payment"
-        reply = self.find("leader").api("POST", f"/db/query?db={database}", [sql])
-        last = reply["results"][0]["values"][0][0]
-        has_it = f"node.database({database!r}).query({sql!r})[0][0] >= {last}"
-        wait_for("the replica", lambda: self.replica(has_it))
-
     def copies(self, database):
-        """Writes each node's copy of a database to a SQLite file, and returns the paths."""
-        names = [*(machine.name for machine in self.machines), "replica"]
-        paths = [Path(f"{name}-{database}.sqlite").resolve() for name in names]
-        for machine, path in zip(self.machines, paths, strict=False):
-            machine.wait_until_ready()
-            path.write_bytes(machine.api("GET", f"/db/backup?noleader&db={database}"))
-        self.replica(f"node.database({database!r}).backup({paths[-1].name!r})")
+        """Writes each node's and replica's copy of a database to a file, and returns the paths."""
+        paths = []
+        for machine in self.machines:
+            paths.append(copy_path(f"copies/{machine.name}", database))
+            paths[-1].write_bytes(machine.api("GET", f"/db/backup?noleader&db={database}"))
+        for replica in self.replica, self.device:
+            if database in replica.databases:
+                paths.append(copy_path(f"copies/{replica.name}", database))
+                replica(f"node.database({database!r}).backup({str(paths[-1])!r})")
         return paths
+
+    def live_files(self, database):
+        return [machine.directory / self.files[database] for machine in self.machines]
 
     def restore(self, name, timestamp):
         """Restores the state at a Unix time from S3. Returns a SQLite file for each database."""
-        paths = {database: Path(f"{name}-{database}.sqlite").resolve() for database in DATABASES}
+        paths = {database: copy_path(f"copies/{name}", database) for database in self.databases}
         time = datetime.fromtimestamp(timestamp, timezone.utc)
-        with quorumlite.open(name, restore=quorumlite.Restore(**self.store, to_time=time)) as node:
+        restore = quorumlite.Restore(**self.store, to_time=time)
+        with quorumlite.open(name, restore=restore) as node:
             for database, path in paths.items():
                 node.database(database).backup(path)
         shutil.rmtree(name)
         return paths
+
+    def inventories(self):
+        """What each instance of the standby application has found at its start."""
+        return [json.loads(path.read_text()) for path in sorted(Path("inventories").glob("*.json"))]

@@ -1,8 +1,8 @@
 """The faults, and the errors that the documentation permits during each.
 
 A fault calls `allow(machines, clients, codes)`, where `clients` is "django", "http", "standby",
-"read", "write", two of those words, or "" for all. The permission ends when the fault's function
-returns and all nodes are ready. Any other failed request fails the run.
+"read", "write", "upload", two of those words, or "" for all. The permission ends when the fault's
+function returns and all nodes are ready. Any other failed request fails the run.
 """
 
 import contextlib
@@ -82,10 +82,12 @@ def reload(machine):
 
 
 def migration(run, victim):
-    """Rebuilds the table that all clients write to. Reads must continue."""
+    """Rebuilds the table that all clients write to, and migrates the tenants. Reads continue."""
     # docs/concepts/sessions.md: writers wait for the write lock until their timeout.
     run.allow(run.machines, "write", ["SQLITE_BUSY"])
     victim.migrate("0002")
+    run.end_permissions()
+    victim.manage_tenants("migrate", run.options.tenants)
 
 
 def kill_worker(run, victim):
@@ -134,7 +136,9 @@ def rotation(run, victim):
         for machine in run.machines:
             machine.options |= {"secret": secret, "accepted_secrets": accepted}
             restart(machine)
-        run.deployment.wait_until_healthy()  # The replica must connect between the rounds.
+        # docs/concepts/devices.md: the replica and the device must connect between the rounds.
+        run.deployment.wait_until_healthy()
+        run.load.device.connect()
     try:
         quorumlite.open("old-secret", role="learner", join=run.deployment.peers, secret=old).close()
     except quorumlite.Error as error:
@@ -182,6 +186,7 @@ def full_disk(run, victim):
     run.allow([victim], "write", ["SQLITE_BUSY"])  # As during a partition.
     allow_conflicts(run, victim)  # A full leader hands over to another voter.
     run.allow([victim], "standby", REPLACED)
+    run.allow([victim], "standby upload", ["ENOSPC"])  # The application's own write of a file.
     path = victim.disk / "filler"
     with path.open("wb", buffering=0) as filler:
 

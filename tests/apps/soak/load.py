@@ -1,34 +1,28 @@
 """Clients that send requests at a steady rate and record every outcome."""
 
+import base64
 import random
-import secrets
 import threading
 import time
-import uuid
 from concurrent.futures import ThreadPoolExecutor
 
-from common import check
-
 from .checks import Request
+from .device import Device
 from .machines import STANDBY_PORT, RequestError, request
-from .shop import ACCOUNTS, DATABASES
+from .payments import new_payment, statements
+from .shop import DATABASES, first_payment
+
+UPLOAD_SLOTS = 200
 
 
-def new_payment(note_bytes=2000):
+def new_upload():
+    """A change of the file in one slot. If the slot is empty, the file is created instead."""
+    (limit,) = random.choices([0, 50_000, 3_000_000], weights=[2, 97, 1])
     return {
-        "reference": uuid.uuid4().hex,
-        "account": random.randint(1, ACCOUNTS),
-        "amount": random.randint(1, 1000),
-        # This fills the Raft log without enlarging the database.
-        "note": secrets.token_urlsafe(note_bytes),
+        "slot": random.randrange(UPLOAD_SLOTS),
+        "action": random.choice(["replace", "replace", "rename", "delete"]),
+        "data": base64.b64encode(random.randbytes(random.randint(0, limit))).decode(),
     }
-
-
-def statements(reference, account, amount, note):
-    """What Django's view does, in SQL."""
-    update = "UPDATE shop_account SET balance = balance + ?, note = ? WHERE id = ?"
-    insert = "INSERT INTO shop_payment(reference, account_id, amount) VALUES (?, ?, ?)"
-    return [(update, [amount, note, account]), (insert, [reference, account, amount])]
 
 
 def expect_once(reference, count):
@@ -39,10 +33,17 @@ def expect_once(reference, count):
 class Load:
     """Each client waits for its response. Clients keep calling a machine that has a fault."""
 
-    def __init__(self, deployment, rate):
+    def __init__(self, deployment, rate, seconds):
         self.deployment = deployment
-        self.requests = []
-        self.acknowledged = {"main": "old-000000001"}
+        self.tenants = deployment.tenants
+        self.acknowledged = {name: first_payment(name) for name in self.tenants.names}
+        now = time.time()
+        self.requests = [
+            Request("migration", "n1", now, now, reference, database=name)
+            for name, reference in self.acknowledged.items()
+        ]
+        self.acknowledged["main"] = "old-000000001"
+        self.device = Device(deployment.device, self.requests, longest_outage=seconds / 12)
         self.stopping = threading.Event()
         each = (
             self.django_write,
@@ -51,9 +52,10 @@ class Load:
             self.http_write,
             self.http_read,
             self.standby_write,
+            self.standby_upload,
         )
         clients = [(client, machine) for machine in deployment.machines for client in each]
-        clients.append((self.replica_write,))
+        clients += [(self.replica_write,), (self.device.step,)]
         self.period = len(clients) / rate
         pool = ThreadPoolExecutor(len(clients))
         self.clients = [pool.submit(self.repeat, *client) for client in clients]
@@ -64,13 +66,17 @@ class Load:
             due = time.monotonic() + random.uniform(0, 2 * self.period)
             client(*arguments)
 
+    def check_clients(self):
+        """Raises the exception of a client that has ended."""
+        for client in self.clients:
+            if client.done():
+                client.result()
+
     def stop(self):
         self.stopping.set()
         for client in self.clients:
             client.result(300)
-        self.deployment.replica("node.outbox.flush()")
-        rejected = self.deployment.replica("[write.error for write in node.outbox.rejected()]")
-        check(not rejected, f"the replica's writes were rejected: {rejected}")
+        self.device.connect()
 
     def send(self, client, machine, database, call, writes=None):
         """Records a request, unless the machine is draining. Returns whether it succeeded."""
@@ -79,6 +85,7 @@ class Load:
         try:
             if machine.draining:
                 return False
+            self.tenants.note_use(database)
             call()
             if writes:
                 self.acknowledged[database] = writes
@@ -86,6 +93,7 @@ class Load:
             code, message = error.code, str(error)
         finally:
             machine.in_flight.remove(call)
+            self.tenants.note_use(database)
         # The standby application listens on one machine, so the others refuse.
         if (database, code) != ("standby", "refused"):
             self.requests.append(
@@ -93,13 +101,19 @@ class Load:
             )
         return code is None
 
+    def next_write(self):
+        """One of Django's databases, which half of the time is a tenant's, and a payment for it."""
+        database = random.choice([random.choice(DATABASES), self.tenants.to_write()])
+        return database, new_payment(database)
+
     def last_payment(self):
         """One of Django's databases, and the last payment that any machine acknowledged in it."""
-        database = random.choice([name for name in DATABASES if name in self.acknowledged])
+        shared = random.choice([name for name in DATABASES if name in self.acknowledged])
+        database = random.choice([shared, self.tenants.to_read()])
         return database, self.acknowledged[database]
 
     def django_write(self, machine):
-        database, payment = random.choice(DATABASES), new_payment()
+        database, payment = self.next_write()
 
         def call():
             machine.app("POST", f"/{database}/payments", payment)
@@ -116,7 +130,7 @@ class Load:
 
     def http_write(self, machine):
         """Repeats a write with the same idempotency key, on any machine, until it succeeds."""
-        database, payment = random.choice(DATABASES), new_payment()
+        database, payment = self.next_write()
         body = [[sql, *values] for sql, values in statements(**payment)]
         headers = {"Idempotency-Key": payment["reference"]}
 
@@ -136,7 +150,7 @@ class Load:
         body = [["SELECT count(*) FROM shop_payment WHERE reference = ?", reference]]
 
         def call():
-            reply = machine.api("POST", f"/db/query?level=acknowledged&db={database}", body)
+            reply = machine.api("POST", f"/db/query?db={database}", body)
             expect_once(reference, reply["results"][0]["values"][0][0])
 
         self.send("http read", machine, database, call)
@@ -146,18 +160,25 @@ class Load:
         for machine in self.deployment.machines * 200:
             self.standby_write(machine, note_bytes=40_000)
 
-    def standby_write(self, machine, note_bytes=2000):
+    def standby_write(self, machine, note_bytes=None):
+        return self.standby_request("standby write", machine, new_payment("standby", note_bytes))
+
+    def standby_upload(self, machine):
+        self.standby_request("standby upload", machine, new_payment("standby"), new_upload())
+
+    def standby_request(self, client, machine, payment, upload=None):
         """Ignores which machine is active, so that a replaced instance gets writes too."""
-        payment = new_payment(note_bytes)
+        body = {"statements": statements(**payment), "upload": upload}
 
         def call():
-            request(machine.address, STANDBY_PORT, "POST", "/", statements(**payment))
+            request(machine.address, STANDBY_PORT, "POST", "/", body)
 
-        return self.send("standby write", machine, "standby", call, payment["reference"])
+        return self.send(client, machine, "standby", call, payment["reference"])
 
     def replica_write(self):
         """Queues a write and reads locally. Neither may ever fail."""
-        database, payment, start = random.choice(DATABASES), new_payment(), time.time()
+        database, start = random.choice(DATABASES), time.time()
+        payment = new_payment(database)
         handle = f"node.database({database!r})"
         self.deployment.replica(f"{handle}.outbox.add_batch({statements(**payment)!r})")
         self.deployment.replica(f"{handle}.query('SELECT max(id) FROM shop_payment')")

@@ -104,6 +104,7 @@ class Machine:
         self.hung_flag = self.disk / "hung"
         self.standby_file = self.disk / "standby/app.db"
         self.standby_file.parent.mkdir()
+        self.uploads = self.disk / "standby/uploads"
         users = self.disk / "users.json"
         users.write_text(json.dumps([{"username": "soak", "password": PASSWORD, "perms": ["all"]}]))
         self.options = {
@@ -138,8 +139,10 @@ class Machine:
 
     def start(self):
         self.start_gunicorn()
-        run = ["quorumlite", "run", "--database", self.standby_file, "--instances=one", "--"]
-        server = ["-m", "soak.shop.standby", self.standby_file, self.address, STANDBY_PORT]
+        replicated = ["--database", self.standby_file, "--files", self.uploads]
+        run = ["quorumlite", "run", *replicated, "--instances=one", "--"]
+        arguments = [self.standby_file, self.uploads, self.name, self.address, STANDBY_PORT]
+        server = ["-m", "soak.shop.standby", *arguments]
         variables = {f"QUORUMLITE_{k.upper()}": v for k, v in self.standby_options.items()}
         self.supervisor = self.python(*run, sys.executable, *server, **variables)
 
@@ -154,6 +157,10 @@ class Machine:
     def migrate(self, target, database="main"):
         status = self.python("django", "migrate", "shop", target, "--database", database).wait(600)
         check(status == 0, f"the migration failed: see {self.name}.log")
+
+    def manage_tenants(self, command, count):
+        status = self.python("soak.shop.tenants", command, count).wait(600)
+        check(status == 0, f"the command `{command}` failed for the tenants: see {self.name}.log")
 
     def workers(self):
         """The process IDs of gunicorn's workers."""

@@ -1,44 +1,102 @@
 """Measures the memory, descriptors, threads and disk space of the running system."""
 
+import contextlib
 import os
 import shutil
 import subprocess
+from collections import Counter
 from pathlib import Path
+
+from .checks import WAL_MIB, query
+from .shop import uploads
 
 DATABASE = "main.db"
 SYSTEM_DATABASE = "state/quorumlite.system"
 
 
-def of_process(name, pid):
-    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    status = dict(line.split(":", 1) for line in lines)
-    kibibytes = sum(int(status[field].split()[0]) for field in ("RssAnon", "VmSwap"))
+def database_of(path):
+    """The part of a file's name that a database shares with its WAL and its other files."""
+    return os.path.basename(path).partition(".")[0]
+
+
+def open_files(pid):
+    paths = []
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            paths.append(os.readlink(link))
+    return paths
+
+
+def of_descriptors(paths, active, idle):
+    """Counts those of the tenants separately, because their number follows the requests."""
+    counts = Counter(map(database_of, paths))
+    of_active = [counts.pop(database_of(file), 0) for file in active]
+    of_idle = [counts.pop(database_of(file), 0) for file in idle]
     return {
-        (name, "memory MiB"): kibibytes / 1024,
-        (name, "descriptors"): len(os.listdir(f"/proc/{pid}/fd")),
-        (name, "threads"): int(status["Threads"]),
+        "descriptors": counts.total(),
+        "descriptors of one tenant": max(of_active, default=0),
+        "descriptors of idle tenants": sum(of_idle),
     }
 
 
-def of_disk(name, used, databases):
-    overhead = used - sum(path.stat().st_size for path in databases)
-    return {(name, "disk overhead MiB"): overhead / 2**20}
+def of_process(pid, active, idle):
+    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    status = dict(line.split(":", 1) for line in lines)
+    kibibytes = sum(int(status[field].split()[0]) for field in ("RssAnon", "VmSwap"))
+    result = {"memory MiB": kibibytes / 1024, "threads": int(status["Threads"])}
+    return result | of_descriptors(open_files(pid), active, idle)
+
+
+def size(path):
+    try:
+        return os.stat(path).st_size
+    except FileNotFoundError:
+        return 0
+
+
+def of_node(used, directory, files, active):
+    """Only an active tenant may have a WAL. Whatever an idle one has counts as overhead."""
+    databases = sum(size(directory / file) for file in files)
+    wals = sum(min(size(directory / f"{file}-wal"), WAL_MIB * 2**20) for file in active)
+    return {"disk overhead MiB": (used - databases - wals) / 2**20}
+
+
+def of_standby(used, database, folder):
+    """docs/guides/folders.md: a file is stored twice, and a deleted one is kept for an hour."""
+    present = sum(map(size, uploads.paths(folder).values()))
+    sql = "SELECT total(size) FROM upload_history WHERE action = 'delete'"
+    ((deleted,),) = query(database, sql)
+    return {"disk overhead MiB": (used - size(database) - 2 * present - deleted) / 2**20}
 
 
 def sample(deployment):
-    def of_node(disk, other_bytes=0):
+    """Maps (process or machine, measurement) to a number."""
+    files, names = deployment.files, deployment.tenants.active()
+    active = [files[name] for name in names]
+    idle = [files[name] for name in deployment.tenants.names if name not in names]
+
+    def of_disk(disk, other_bytes=0):
         # The file system also counts deleted files that are still open.
         used = shutil.disk_usage(disk).used - other_bytes
-        return of_disk(disk.name, used, [disk / "data" / it for it in deployment.files.values()])
+        return of_node(used, disk / "data", files.values(), active)
 
-    result = of_process("replica", deployment.replica.child.pid) | of_node(Path("replica"))
+    # The device's process is killed too often to show a leak.
+    replica = of_process(deployment.replica.child.pid, active, idle) | of_disk(Path("replica"))
+    subjects = {"replica": replica, "device": of_disk(Path("device"))}
     for machine in deployment.machines:
         du = subprocess.run(["du", "-sB1", machine.standby_file.parent], capture_output=True)
-        standby_bytes = int(du.stdout.split()[0])
-        result |= of_node(machine.disk, standby_bytes)
-        result |= of_disk(f"{machine.name} standby", standby_bytes, [machine.standby_file])
+        used = int(du.stdout.split()[0])
+        subjects[machine.name] = of_disk(machine.disk, used)
+        subjects[f"{machine.name} standby"] = of_standby(
+            used, machine.standby_file, machine.uploads
+        )
         roles = dict.fromkeys(machine.workers(), "worker")
         roles |= {machine.status()["owner_pid"]: "owner", machine.supervisor.pid: "run"}
         for pid in machine.processes() - {machine.gunicorn.pid}:
-            result |= of_process(f"{machine.name} {roles.get(pid, 'under run')} {pid}", pid)
-    return result
+            name = f"{machine.name} {roles.get(pid, 'under run')} {pid}"
+            subjects[name] = of_process(pid, active, idle)
+    return {
+        (subject, measurement): value
+        for subject, values in subjects.items()
+        for measurement, value in values.items()
+    }

@@ -6,8 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from . import checks
-from .checks import Limit, Mirror, Permission, Request
+from . import checks, resources
+from .checks import DeviceRead, Limit, Mirror, Permission, Request
+from .shop import uploads
 
 CORRECT = """
     CREATE TABLE shop_account(id INTEGER PRIMARY KEY, balance, note);
@@ -17,6 +18,7 @@ CORRECT = """
 """
 PAID = Request("django write", "n1", 10, 11, "paid")
 REFUSED = Request("django write", "n1", 10, 11, "refused", "CONFLICT")
+MIB = 2**20
 
 
 @pytest.fixture
@@ -46,6 +48,110 @@ def test_wrong_rows(database, defect, message):
     assert message in next(checks.exactly_once(wrong, [PAID, REFUSED], 1))
     assert not list(checks.same_content(correct, database()))
     assert list(checks.same_content(correct, database(), wrong))
+
+
+def test_one_wrong_database_among_many(database):
+    def check(name, path):
+        return checks.exactly_once(path, [PAID], 1)
+
+    copies = {name: database() for name in "abc"}
+    assert not list(checks.in_each(copies, check))
+    copies["b"] = database("UPDATE shop_payment SET reference = 'other' WHERE id = 2")
+    assert list(checks.in_each(copies, check)) == ["b: paid was lost", "b: other should not exist"]
+
+
+def test_a_write_during_which_the_device_was_killed(database):
+    killed = Request("outbox", "device", 10, 11, "device-1", checks.KILLED)
+    insert = "INSERT INTO shop_payment VALUES (NULL, 'device-1', 1, 0);"
+    for times in 0, 1, 2:
+        assert any(checks.exactly_once(database(insert * times), [PAID, killed], 1)) == (times == 2)
+    accepted = replace(killed, code=None)
+    assert list(checks.exactly_once(database(), [PAID, accepted], 1)) == ["device-1 was lost"]
+    assert not list(checks.failures([killed], []))
+
+
+@pytest.mark.parametrize(
+    ("difference", "message"),
+    [
+        ({"rows": 4, "distinct": 4}, "each of its writes once"),
+        ({"rows": 6}, "each of its writes once"),
+        ({"distinct": 4}, "each of its writes once"),
+        ({"state": "online"}, "never restarted offline"),
+        ({"restarted": False}, "never restarted offline"),
+        ({"confirmed": 5}, "never restarted offline"),
+        ({"confirmed": 0}, "never saw one of its writes confirmed"),
+    ],
+)
+def test_wrong_reads_of_the_device(difference, message):
+    read = DeviceRead("east", "cut off", True, accepted=5, rows=5, distinct=5, confirmed=3)
+    assert not list(checks.device_reads([read]))
+    assert message in next(checks.device_reads([replace(read, **difference)]))
+
+
+def test_writes_of_the_device_in_the_wrong_order(database):
+    insert = "INSERT INTO shop_payment VALUES (3, 'device-{}', 1, 0), (4, 'device-{}', 1, 0)"
+    assert not list(checks.device_order(database(insert.format(1, 2))))
+    assert list(checks.device_order(database(insert.format(2, 1))))
+
+
+@pytest.mark.parametrize(
+    ("announced", "correct", "wrong"),
+    [
+        (
+            (None, None),
+            [{"a": "1"}, {"a": "1", "new": "2"}],
+            [{}, {"a": "2"}, {"b": "1"}, {"a": "1", "new": "2", "deleted": "3"}],
+        ),
+        (("a", "2"), [{"a": "1"}, {"a": "1", "new": "2"}, {"a": "2"}], [{"new": "2"}, {"a": "3"}]),
+        (("b", "1"), [{"a": "1"}, {"b": "1"}], [{}, {"b": "2"}]),
+        ((uploads.DELETED, None), [{"a": "1"}, {}], [{"a": "2"}]),
+    ],
+    ids=["unchanged", "replace", "rename", "delete"],
+)
+def test_wrong_files_at_a_takeover(announced, correct, wrong):
+    for files in correct + wrong:
+        inventory = {"machine": "n1", "time": 5, "rows": [("a", "1", *announced)], "files": files}
+        assert any(checks.takeovers([inventory], [PAID])) == (files in wrong)
+
+
+def test_a_takeover_that_was_not_checked():
+    requests = [PAID, Request("standby write", "n2", 20, 21, "later")]
+    inventory = {"machine": "n2", "time": 15, "rows": [], "files": {}}
+    assert not list(checks.takeovers([inventory], requests))
+    for difference in {"machine": "n1"}, {"time": 5}, {"time": 25}:
+        assert "without an inventory" in next(checks.takeovers([inventory | difference], requests))
+
+
+@pytest.fixture
+def standby(database, tmp_path):
+    """The database, the folder and the only file after one upload of each kind."""
+    path = database()
+    with contextlib.closing(sqlite3.connect(path)) as connection:
+        connection.execute("PRAGMA synchronous = OFF")
+        application = uploads.Uploads(connection, tmp_path)
+        for action in "create", "delete", "create", "replace", "rename":
+            application.apply(1, action, action[0].encode() * MIB, [])
+    (file,) = uploads.paths(tmp_path).values()
+    return path, tmp_path, file
+
+
+@pytest.mark.parametrize(
+    ("defect", "message"),
+    [
+        (lambda file: file.unlink(), "is missing"),
+        (lambda file: file.write_bytes(b"c" * MIB), "has the wrong content"),
+        (lambda file: file.with_name("deleted").touch(), "have no row"),
+    ],
+)
+def test_wrong_files_at_the_end(standby, defect, message):
+    path, folder, file = standby
+    assert not list(checks.final_files(path, folder))
+    defect(file)
+    assert message in next(checks.final_files(path, folder))
+
+
+def test_a_run_without_uploads(database, tmp_path):
+    assert len(list(checks.final_files(database(uploads.SCHEMA), tmp_path))) == 4
 
 
 def test_a_restore_to_the_wrong_time(database):
@@ -116,6 +222,45 @@ def test_a_leak(measurement):
     assert not list(checks.flat([{key: 60 + minute % 3} for minute in range(20)]))
     assert list(checks.flat([{key: 65 + 2 * minute} for minute in range(20)]))
     assert list(checks.flat([{key: 60}] * 19 + [{}]))
+
+
+def is_flat(subject, measurements):
+    sample = {(subject, name): value for name, value in measurements.items()}
+    return not list(checks.flat([sample] * 4))
+
+
+def test_descriptors_of_tenants():
+    def measure(*extra):
+        paths = ["/data/main.db", "socket:[1]", "/data/databases/a.db", *extra]
+        return resources.of_descriptors(paths, ["databases/a.db"], ["databases/b.db"])
+
+    assert is_flat("n1", measure("/data/databases/a.db-wal"))
+    assert not is_flat("n1", measure(*["/data/databases/a.db-wal"] * 25))
+    assert not is_flat("n1", measure("/data/databases/b.db-wal (deleted)"))
+    assert measure("/data/databases/a.db-wal", "socket:[2]")["descriptors"] == 3
+
+
+@pytest.mark.parametrize(
+    ("idle_wal", "active_wal", "passes"),
+    [(0, 8 * MIB, True), (MIB // 32, 0, False), (0, 40 * MIB, False)],
+)
+def test_disk_overhead_of_tenants(tmp_path, idle_wal, active_wal, passes):
+    files = [f"{number}.db" for number in range(1000)]
+    sizes = dict.fromkeys(files, MIB) | {f"{file}-wal": idle_wal for file in files}
+    sizes["0.db-wal"] = active_wal
+    for name, size in sizes.items():
+        with (tmp_path / name).open("wb") as file:
+            file.truncate(size)
+    used = 90 * MIB + sum(sizes.values())
+    assert is_flat("n1", resources.of_node(used, tmp_path, files, ["0.db"])) == passes
+
+
+def test_disk_overhead_of_uploads(standby):
+    path, folder, _ = standby
+    # The present file twice, and the deleted one, but not the one that was replaced.
+    limit = (88 + 2 + 1) * MIB + path.stat().st_size
+    assert is_flat("n1 standby", resources.of_standby(limit, path, folder))
+    assert not is_flat("n1 standby", resources.of_standby(limit + 1, path, folder))
 
 
 def test_a_change_that_does_not_continue_the_row():

@@ -1,10 +1,20 @@
 """The applications that the soak test deploys: a Django project, and `standby`."""
 
+import errno
 import sqlite3
 import traceback
 
 ACCOUNTS = 100
 DATABASES = ("main", "east", "west")
+
+
+def tenant_names(count):
+    return [f"tenants/{number:04}" for number in range(count)]
+
+
+def first_payment(tenant):
+    """The reference of the payment that a tenant's migrations insert."""
+    return tenant.replace("tenants/", "first-")
 
 
 def describe(error):
@@ -14,6 +24,8 @@ def describe(error):
 
 def code_of(error):
     """The cases under "Errors" in docs/guides/existing-applications.md."""
+    if isinstance(error, OSError) and error.errno:
+        return errno.errorcode[error.errno]
     number = getattr(error, "sqlite_errorcode", None)
     if number is None:
         return getattr(error, "code", type(error).__name__)

@@ -24,6 +24,8 @@ DATABASES = {
     for name in NAMES
 }
 DATABASES["default"] = DATABASES["main"].copy()
+# Each request sets the option "db" of this one.
+DATABASES["tenant"] = DATABASES["main"].copy()
 
 ALLOWED_HOSTS = ["*"]
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"

@@ -1,19 +1,29 @@
 import json
 import sys
 
-from django.db import connection, transaction
+from django.db import connection, connections, transaction
 from django.http import JsonResponse
 from django.urls import path
 
-from . import describe
+from . import DATABASES, describe
 from .models import Account, Payment
 
 
+def alias_of(database):
+    """The tenants share one alias, whose connection Django closes after each request."""
+    if database in DATABASES:
+        return database
+    settings = connections["tenant"].settings_dict
+    settings["OPTIONS"] = settings["OPTIONS"] | {"db": database}
+    return "tenant"
+
+
 def pay(request, database):
+    alias = alias_of(database)
     payment = json.loads(request.body)
-    with transaction.atomic(database):
+    with transaction.atomic(alias):
         # The sum is computed in Python, so a failure of isolation leaves a wrong balance.
-        account = Account.objects.using(database).get(id=payment["account"])
+        account = Account.objects.using(alias).get(id=payment["account"])
         account.balance += payment["amount"]
         account.note = payment["note"]
         account.save()
@@ -22,7 +32,7 @@ def pay(request, database):
 
 
 def count(request, database, reference):
-    payments = Payment.objects.using(database).filter(reference=reference)
+    payments = Payment.objects.using(alias_of(database)).filter(reference=reference)
     return JsonResponse({"count": payments.count()})
 
 
@@ -38,7 +48,7 @@ def handler500(request):
 
 
 urlpatterns = [
-    path("<database>/payments", pay),
-    path("<database>/payments/<reference>", count),
+    path("<path:database>/payments", pay),
+    path("<path:database>/payments/<reference>", count),
     path("checkpoint", checkpoint),
 ]
