@@ -148,7 +148,7 @@ class Mirror:
 
 def query(path, sql):
     """Reads a copy of the database with Python's own SQLite."""
-    with contextlib.closing(sqlite3.connect(path)) as database:
+    with contextlib.closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True)) as database:
         return database.execute(sql).fetchall()
 
 
@@ -211,27 +211,37 @@ def in_each(copies, check):
         yield from (f"{database}: {violation}" for violation in check(database, copy))
 
 
+def versions(name, digest, new_name, new_digest, files):
+    """The names and digests that a row's file may have while an announced change is unfinished."""
+    yield name, digest
+    if new_name == uploads.DELETED:
+        yield name, None
+    elif new_digest == uploads.ANY:
+        yield name, files.get(name, digest)
+    elif new_name:
+        yield new_name, new_digest
+
+
 def files_match(rows, files, interrupted=False):
     """Each row has its exact file. Only an interrupted upload may leave a change unfinished."""
-    unfinished = set(files)
-    for name, digest, new_name, new_digest in rows:
-        unfinished.discard(name)
-        versions = [(name, digest)]
-        if new_name is not None and interrupted:
-            versions.append((name if new_name == uploads.DELETED else new_name, new_digest))
-            unfinished.discard(new_name)
-        if not any(files.get(path) == expected for path, expected in versions):
+    without_row = set(files)
+    for name, digest, *announced in rows:
+        allowed = (
+            list(versions(name, digest, *announced, files)) if interrupted else [(name, digest)]
+        )
+        without_row -= {path for path, _ in allowed}
+        if not any(files.get(path) == expected for path, expected in allowed):
             yield f"{name} has the wrong content" if name in files else f"{name} is missing"
     # The application writes one file at a time.
-    if len(unfinished) > (1 if interrupted else 0):
-        yield f"these files have no row: {', '.join(sorted(unfinished))}"
+    if len(without_row) > (1 if interrupted else 0):
+        yield f"these files have no row: {', '.join(sorted(without_row))}"
 
 
 def final_files(database, folder):
     violations = files_match(query(database, uploads.ROWS), uploads.digests(folder))
     yield from (f"{folder}: {violation}" for violation in violations)
     done = {action for (action,) in query(database, "SELECT action FROM upload_history")}
-    yield from (f"no upload did a {action}" for action in uploads.ACTIONS if action not in done)
+    yield from (f"no upload has run `{action}`" for action in uploads.ACTIONS if action not in done)
 
 
 def takeovers(inventories, requests):

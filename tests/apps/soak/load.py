@@ -20,7 +20,7 @@ def new_upload():
     (limit,) = random.choices([0, 50_000, 3_000_000], weights=[2, 97, 1])
     return {
         "slot": random.randrange(UPLOAD_SLOTS),
-        "action": random.choice(["replace", "replace", "rename", "delete"]),
+        "action": random.choice(["replace", "overwrite", "rename", "delete"]),
         "data": base64.b64encode(random.randbytes(random.randint(0, limit))).decode(),
     }
 

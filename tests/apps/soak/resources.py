@@ -62,11 +62,11 @@ def of_node(used, directory, files, active):
 
 
 def of_standby(used, database, folder):
-    """docs/guides/folders.md: a file is stored twice, and a deleted one is kept for an hour."""
+    """docs/guides/folders.md: a file is stored twice, and a deleted or replaced one is kept."""
     present = sum(map(size, uploads.paths(folder).values()))
-    sql = "SELECT total(size) FROM upload_history WHERE action = 'delete'"
-    ((deleted,),) = query(database, sql)
-    return {"disk overhead MiB": (used - size(database) - 2 * present - deleted) / 2**20}
+    sql = "SELECT total(size) FROM upload_history WHERE action IN ('delete', 'replace')"
+    ((kept,),) = query(database, sql)
+    return {"disk overhead MiB": (used - size(database) - 2 * present - kept) / 2**20}
 
 
 def sample(deployment):

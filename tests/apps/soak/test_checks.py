@@ -103,10 +103,11 @@ def test_writes_of_the_device_in_the_wrong_order(database):
             [{}, {"a": "2"}, {"b": "1"}, {"a": "1", "new": "2", "deleted": "3"}],
         ),
         (("a", "2"), [{"a": "1"}, {"a": "1", "new": "2"}, {"a": "2"}], [{"new": "2"}, {"a": "3"}]),
+        (("a", uploads.ANY), [{"a": "1"}, {"a": "3"}], [{}]),
         (("b", "1"), [{"a": "1"}, {"b": "1"}], [{}, {"b": "2"}]),
         ((uploads.DELETED, None), [{"a": "1"}, {}], [{"a": "2"}]),
     ],
-    ids=["unchanged", "replace", "rename", "delete"],
+    ids=["unchanged", "replace", "overwrite", "rename", "delete"],
 )
 def test_wrong_files_at_a_takeover(announced, correct, wrong):
     for files in correct + wrong:
@@ -129,7 +130,7 @@ def standby(database, tmp_path):
     with contextlib.closing(sqlite3.connect(path)) as connection:
         connection.execute("PRAGMA synchronous = OFF")
         application = uploads.Uploads(connection, tmp_path)
-        for action in "create", "delete", "create", "replace", "rename":
+        for action in "create", "delete", "create", "replace", "overwrite", "rename":
             application.apply(1, action, action[0].encode() * MIB, [])
     (file,) = uploads.paths(tmp_path).values()
     return path, tmp_path, file
@@ -151,7 +152,7 @@ def test_wrong_files_at_the_end(standby, defect, message):
 
 
 def test_a_run_without_uploads(database, tmp_path):
-    assert len(list(checks.final_files(database(uploads.SCHEMA), tmp_path))) == 4
+    assert len(list(checks.final_files(database(uploads.SCHEMA), tmp_path))) == 5
 
 
 def test_a_restore_to_the_wrong_time(database):
@@ -257,8 +258,8 @@ def test_disk_overhead_of_tenants(tmp_path, idle_wal, active_wal, passes):
 
 def test_disk_overhead_of_uploads(standby):
     path, folder, _ = standby
-    # The present file twice, and the deleted one, but not the one that was replaced.
-    limit = (88 + 2 + 1) * MIB + path.stat().st_size
+    # The present file twice, the deleted one and the replaced one, but not the overwritten one.
+    limit = (88 + 2 + 2) * MIB + path.stat().st_size
     assert is_flat("n1 standby", resources.of_standby(limit, path, folder))
     assert not is_flat("n1 standby", resources.of_standby(limit + 1, path, folder))
 

@@ -12,9 +12,11 @@ SCHEMA = """
     CREATE TABLE IF NOT EXISTS upload_history(action, size);
 """
 ROWS = "SELECT name, digest, new_name, new_digest FROM upload"
-ACTIONS = ("create", "replace", "rename", "delete")
+ACTIONS = ("create", "replace", "overwrite", "rename", "delete")
 # The `new_name` of a file that is about to be deleted.
 DELETED = ""
+# The `new_digest` of a file that is about to be overwritten in place, which is not atomic.
+ANY = "any"
 
 
 def digest_of(data):
@@ -67,6 +69,10 @@ class Uploads:
             digest = digest_of(data)
             self.announce(slot, name, digest)
             (self.folder / self.write(data)).replace(path)
+        elif action == "overwrite":
+            digest = digest_of(data)
+            self.announce(slot, name, ANY)
+            path.write_bytes(data)
         elif action == "rename":
             name = self.unused_name()
             self.announce(slot, name, digest)
@@ -101,10 +107,11 @@ class Uploads:
     def recover(self):
         """Completes or cancels an announced change, and removes the files that have no row."""
         files = digests(self.folder)
-        announced = "SELECT * FROM upload WHERE new_name NOT NULL"
+        announced = "SELECT slot, name, new_name FROM upload WHERE new_name NOT NULL"
         with self.database:
-            for slot, name, digest, *new in self.database.execute(announced).fetchall():
-                self.store(slot, *((name, digest) if files.get(name) == digest else new))
+            for slot, old_name, new_name in self.database.execute(announced).fetchall():
+                name = old_name if old_name in files else new_name
+                self.store(slot, name, files.get(name))
             for name in files.keys() - {row[0] for row in self.database.execute(ROWS)}:
                 (self.folder / name).unlink()
             # This row makes the commit wait for those deletions.
