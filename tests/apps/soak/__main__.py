@@ -134,6 +134,8 @@ class Run:
         yield "requests failed only where permitted", checks.failures(requests, self.permissions)
         yield "memory, descriptors, threads and disk overhead are flat", checks.flat(samples)
         yield "the other machines served in time", checks.pauses(requests, self.limits)
+        busy = [*DATABASES, *self.deployment.tenants.busy]
+        yield "the busy databases were written", checks.written(requests, busy)
         yield from self.standby_results()
         yield from self.django_results(under_load)
 

@@ -38,7 +38,7 @@ GROWTH = {"memory MiB": (0.1, 2), "descriptors": (0, 16), "threads": (0, 4)}
 # further database has its own WAL.
 DISK_OVERHEAD_MIB, WAL_MIB = 80, 8
 # docs/guides/databases.md: an active database takes about 25 descriptors, and an idle one none.
-MAXIMA = {"descriptors of one tenant": 25, "descriptors of idle tenants": 0}
+TENANT_DESCRIPTORS = 25
 
 
 @dataclass
@@ -170,6 +170,12 @@ def pauses(requests, limits):
 def moved(requests):
     if len({request.machine for request in requests if request.code is None}) < 2:
         yield "fewer than two machines acknowledged a write"
+
+
+def written(requests, databases):
+    """Without a client's write, the checks of a database would compare only its setup."""
+    found = {r.database for r in requests if "write" in r.client and r.code is None}
+    yield from (f"no client has written to {name}" for name in databases if name not in found)
 
 
 def exactly_once(path, requests, old_rows, time=math.inf):
@@ -320,8 +326,12 @@ def flat(samples):
             # The standby application's files are a database. The device has tenants beside "east".
             databases = 2 if "standby" in subject else 1 if subject == "device" else len(DATABASES)
             limit = DISK_OVERHEAD_MIB + WAL_MIB * (databases - 1)
-        elif measurement in MAXIMA:
-            limit = MAXIMA[measurement]
+        elif measurement == "descriptors of one tenant":
+            limit = TENANT_DESCRIPTORS
+        elif measurement == "descriptors of idle tenants":
+            # A scrub or a backup opens every database for a moment.
+            late = min(sample[subject, measurement] for sample in samples[len(samples) // 2 :])
+            limit = 0
         else:
             fraction, amount = GROWTH[measurement]
             limit = early + max(early * fraction, amount)

@@ -14,7 +14,7 @@ from device_rig import SERVERS
 from .machines import Machine, request, spawn, start_router, wait_for
 from .receiver import Receiver
 from .replicas import Replica
-from .shop import ACCOUNTS, DATABASES
+from .shop import ACCOUNTS, DATABASES, FIRST_PAYMENT, first_payment
 from .tenants import Tenants
 
 KEPT_BACKUPS = 12
@@ -84,6 +84,8 @@ class Deployment:
             first.migrate("0001", database)
             self.execute(database, accounts, 1, ACCOUNTS)
         self.insert_old_rows()
+        for database in DATABASES:
+            self.execute(database, FIRST_PAYMENT, first_payment(database))
         first.manage_tenants("create", tenants)
         # The path of each database within any data directory.
         self.files = json.loads(Path("files.json").read_text())

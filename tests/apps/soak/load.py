@@ -36,13 +36,12 @@ class Load:
     def __init__(self, deployment, rate, seconds):
         self.deployment = deployment
         self.tenants = deployment.tenants
-        self.acknowledged = {name: first_payment(name) for name in self.tenants.names}
+        self.acknowledged = {name: first_payment(name) for name in deployment.databases}
         now = time.time()
         self.requests = [
-            Request("migration", "n1", now, now, reference, database=name)
+            Request("setup", "n1", now, now, reference, database=name)
             for name, reference in self.acknowledged.items()
         ]
-        self.acknowledged["main"] = "old-000000001"
         self.device = Device(deployment.device, self.requests, longest_outage=seconds / 12)
         self.stopping = threading.Event()
         each = (
@@ -108,8 +107,7 @@ class Load:
 
     def last_payment(self):
         """One of Django's databases, and the last payment that any machine acknowledged in it."""
-        shared = random.choice([name for name in DATABASES if name in self.acknowledged])
-        database = random.choice([shared, self.tenants.to_read()])
+        database = random.choice([random.choice(DATABASES), self.tenants.to_read()])
         return database, self.acknowledged[database]
 
     def django_write(self, machine):

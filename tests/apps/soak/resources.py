@@ -39,12 +39,12 @@ def of_descriptors(paths, active, idle):
     }
 
 
-def of_process(pid, active, idle):
+def of_process(pid, tenant_files):
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     status = dict(line.split(":", 1) for line in lines)
     kibibytes = sum(int(status[field].split()[0]) for field in ("RssAnon", "VmSwap"))
     result = {"memory MiB": kibibytes / 1024, "threads": int(status["Threads"])}
-    return result | of_descriptors(open_files(pid), active, idle)
+    return result | of_descriptors(open_files(pid), *tenant_files())
 
 
 def size(path):
@@ -71,17 +71,22 @@ def of_standby(used, database, folder):
 
 def sample(deployment):
     """Maps (process or machine, measurement) to a number."""
-    files, names = deployment.files, deployment.tenants.active()
-    active = [files[name] for name in names]
-    idle = [files[name] for name in deployment.tenants.names if name not in names]
+    files, tenants = deployment.files, deployment.tenants
+
+    def tenant_files():
+        """Those of the active and of the idle tenants. The sets change during a sample."""
+        active = tenants.active()
+        idle = set(tenants.names) - active
+        return [files[name] for name in active], [files[name] for name in idle]
 
     def of_disk(disk, other_bytes=0):
         # The file system also counts deleted files that are still open.
         used = shutil.disk_usage(disk).used - other_bytes
+        active, _ = tenant_files()
         return of_node(used, disk / "data", files.values(), active)
 
     # The device's process is killed too often to show a leak.
-    replica = of_process(deployment.replica.child.pid, active, idle) | of_disk(Path("replica"))
+    replica = of_process(deployment.replica.child.pid, tenant_files) | of_disk(Path("replica"))
     subjects = {"replica": replica, "device": of_disk(Path("device"))}
     for machine in deployment.machines:
         du = subprocess.run(["du", "-sB1", machine.standby_file.parent], capture_output=True)
@@ -94,7 +99,7 @@ def sample(deployment):
         roles |= {machine.status()["owner_pid"]: "owner", machine.supervisor.pid: "run"}
         for pid in machine.processes() - {machine.gunicorn.pid}:
             name = f"{machine.name} {roles.get(pid, 'under run')} {pid}"
-            subjects[name] = of_process(pid, active, idle)
+            subjects[name] = of_process(pid, tenant_files)
     return {
         (subject, measurement): value
         for subject, values in subjects.items()

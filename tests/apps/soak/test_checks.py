@@ -194,6 +194,12 @@ def test_an_application_that_has_not_moved():
     assert list(checks.moved([PAID, PAID, replace(REFUSED, machine="n2")]))
 
 
+def test_a_database_that_was_not_written():
+    assert not list(checks.written([PAID], ["main"]))
+    assert list(checks.written([PAID], ["main", "east"]))
+    assert list(checks.written([REFUSED, replace(PAID, client="setup")], ["main"]))
+
+
 def test_wrong_webhook_requests(database):
     def message(position, table, *row):
         after = dict(zip(checks.COLUMNS[table], row, strict=True))
@@ -239,6 +245,14 @@ def test_descriptors_of_tenants():
     assert not is_flat("n1", measure(*["/data/databases/a.db-wal"] * 25))
     assert not is_flat("n1", measure("/data/databases/b.db-wal (deleted)"))
     assert measure("/data/databases/a.db-wal", "socket:[2]")["descriptors"] == 3
+
+
+def test_an_idle_tenant_that_stays_open():
+    def samples(*counts):
+        return [{("n1", "descriptors of idle tenants"): count} for count in counts]
+
+    assert not list(checks.flat(samples(0, 0, 0, 0, 0, 400, 400, 400)))
+    assert list(checks.flat(samples(0, 0, 0, 0, 5, 405, 5, 5)))
 
 
 @pytest.mark.parametrize(

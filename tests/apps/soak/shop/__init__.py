@@ -6,15 +6,21 @@ import traceback
 
 ACCOUNTS = 100
 DATABASES = ("main", "east", "west")
+# docs/concepts/devices.md: an outbox may reject a write that contains the key of a pending row. So
+# the key of a database's first payment is above every account and every amount.
+FIRST_PAYMENT = (
+    "INSERT INTO shop_payment(id, reference, account_id, amount)"
+    " SELECT coalesce(max(id), 0) + 10000, ?, 1, 0 FROM shop_payment"
+)
 
 
 def tenant_names(count):
     return [f"tenants/{number:04}" for number in range(count)]
 
 
-def first_payment(tenant):
-    """The reference of the payment that a tenant's migrations insert."""
-    return tenant.replace("tenants/", "first-")
+def first_payment(database):
+    """A reference that makes each database differ from all others, even if it stays idle."""
+    return "first-" + database.removeprefix("tenants/")
 
 
 def describe(error):

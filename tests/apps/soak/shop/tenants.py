@@ -8,7 +8,7 @@ from pathlib import Path
 
 import quorumlite
 
-from . import ACCOUNTS, first_payment, tenant_names
+from . import ACCOUNTS, FIRST_PAYMENT, first_payment, tenant_names
 
 SCHEMA = f"""
     CREATE TABLE shop_account(id INTEGER PRIMARY KEY, balance INTEGER NOT NULL, note TEXT NOT NULL);
@@ -26,9 +26,7 @@ CURRENCY = "ALTER TABLE shop_payment ADD COLUMN currency TEXT NOT NULL DEFAULT '
 
 
 def add_first_payment(tx):
-    """Makes each database differ from all others, even if nothing else is written to it."""
-    insert = "INSERT INTO shop_payment(reference, account_id, amount) VALUES (?, 1, 0)"
-    tx.execute(insert, [first_payment(tx.database)])
+    tx.execute(FIRST_PAYMENT, [first_payment(tx.database)])
 
 
 INITIAL = [(1, "schema", SCHEMA), (2, "first_payment", add_first_payment)]
