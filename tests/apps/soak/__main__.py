@@ -114,6 +114,7 @@ class Run:
         """Samples resources for a third of the time, without restarts that would hide a leak."""
         log("steady load without faults")
         self.load.fill_standby_cache()
+        self.load.fill_connection_caches()
         samples = []
         for _ in range(SAMPLES):
             time.sleep(self.seconds / 3 / SAMPLES)

@@ -143,8 +143,8 @@ class Load:
             time.sleep(0.1)
             machine = random.choice(self.deployment.machines)
 
-    def http_read(self, machine):
-        database, reference = self.last_payment()
+    def http_read(self, machine, payment=None):
+        database, reference = payment or self.last_payment()
         body = [["SELECT count(*) FROM shop_payment WHERE reference = ?", reference]]
 
         def call():
@@ -152,6 +152,16 @@ class Load:
             expect_once(reference, reply["results"][0]["values"][0][0])
 
         self.send("http read", machine, database, call)
+
+    def fill_connection_caches(self):
+        """Reads every tenant. Each node keeps idle connections, up to `max_cache_bytes`."""
+
+        def read_all(machine):
+            for name in self.tenants.names:
+                self.http_read(machine, (name, self.acknowledged[name]))
+
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(read_all, self.deployment.machines))
 
     def fill_standby_cache(self):
         """Fills the 8 MiB of its log's cache, which would otherwise grow for 20 minutes."""
