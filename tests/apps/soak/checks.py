@@ -34,11 +34,15 @@ COLUMNS = {
 # How much each measurement may grow: a fraction, or a fixed amount if that is more.
 # A request in progress has a connection, which takes 8 descriptors.
 GROWTH = {"memory MiB": (0.1, 2), "descriptors": (0, 16), "threads": (0, 4)}
+# The full cache of connections to the tenants would otherwise allow a leak of 20 MiB.
+MAX_MEMORY_GROWTH_MIB = 8
 # docs/guides/operations.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast. Each
 # further database has its own WAL.
 DISK_OVERHEAD_MIB, WAL_MIB = 80, 8
 # docs/guides/databases.md: an active database takes about 25 descriptors, and an idle one none.
 TENANT_DESCRIPTORS = 25
+# The database of the replicated files keeps the free pages of large ones that were overwritten.
+STORED_FILES_EXCESS_MIB = 8
 
 
 @dataclass
@@ -326,6 +330,8 @@ def flat(samples):
             # The standby application's files are a database. The device has tenants beside "east".
             databases = 2 if "standby" in subject else 1 if subject == "device" else len(DATABASES)
             limit = DISK_OVERHEAD_MIB + WAL_MIB * (databases - 1)
+        elif measurement == "excess of stored files MiB":
+            limit = STORED_FILES_EXCESS_MIB
         elif measurement == "descriptors of one tenant":
             limit = TENANT_DESCRIPTORS
         elif measurement == "descriptors of idle tenants":
@@ -334,6 +340,6 @@ def flat(samples):
             limit = 0
         else:
             fraction, amount = GROWTH[measurement]
-            limit = early + max(early * fraction, amount)
+            limit = early + max(min(early * fraction, MAX_MEMORY_GROWTH_MIB), amount)
         if late > limit:
             yield f"{subject}: {measurement} went from {early:.0f} to {late:.0f}, above {limit:.0f}"

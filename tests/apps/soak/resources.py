@@ -12,6 +12,8 @@ from .shop import uploads
 
 DATABASE = "main.db"
 SYSTEM_DATABASE = "state/quorumlite.system"
+# Rows and partly used pages make the stored files larger than their content.
+STORAGE_FACTOR = 1.15
 
 
 def database_of(path):
@@ -66,7 +68,11 @@ def of_standby(used, database, folder):
     present = sum(map(size, uploads.paths(folder).values()))
     sql = "SELECT total(size) FROM upload_history WHERE action IN ('delete', 'replace')"
     ((kept,),) = query(database, sql)
-    return {"disk overhead MiB": (used - size(database) - 2 * present - kept) / 2**20}
+    stored = sum(map(size, Path(f"{database}.quorumlite/databases").glob("*.db")))
+    return {
+        "disk overhead MiB": (used - size(database) - stored - present) / 2**20,
+        "excess of stored files MiB": (stored - STORAGE_FACTOR * (present + kept)) / 2**20,
+    }
 
 
 def sample(deployment):

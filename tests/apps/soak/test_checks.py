@@ -270,12 +270,23 @@ def test_disk_overhead_of_tenants(tmp_path, idle_wal, active_wal, passes):
     assert is_flat("n1", resources.of_node(used, tmp_path, files, ["0.db"])) == passes
 
 
-def test_disk_overhead_of_uploads(standby):
+@pytest.mark.parametrize(
+    ("stored", "overhead", "passes"), [(11, 88, True), (12, 88, False), (11, 89, False)]
+)
+def test_disk_space_of_uploads(standby, stored, overhead, passes):
+    """The present, the deleted and the replaced file may be stored, but not the overwritten one."""
     path, folder, _ = standby
-    # The present file twice, the deleted one and the replaced one, but not the overwritten one.
-    limit = (88 + 2 + 2) * MIB + path.stat().st_size
-    assert is_flat("n1 standby", resources.of_standby(limit, path, folder))
-    assert not is_flat("n1 standby", resources.of_standby(limit + 1, path, folder))
+    databases = path.with_name(f"{path.name}.quorumlite") / "databases"
+    databases.mkdir(parents=True)
+    (databases / "files.db").write_bytes(bytes(stored * MIB))
+    used = path.stat().st_size + (1 + stored + overhead) * MIB
+    assert is_flat("n1 standby", resources.of_standby(used, path, folder)) == passes
+
+
+def test_a_leak_beside_a_full_cache():
+    key = "n1", "memory MiB"
+    assert not list(checks.flat([{key: size} for size in (200, 200, 204, 208)]))
+    assert list(checks.flat([{key: size} for size in (200, 200, 205, 210)]))
 
 
 def test_a_change_that_does_not_continue_the_row():
