@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, Result};
+use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_cluster::proto::OutboxRecord;
 use quorumlite_cluster::{Write, codec};
@@ -55,7 +55,16 @@ impl Backend {
             steps: steps.iter().map(codec::step_to_proto).collect(),
             ..OutboxRecord::default()
         };
-        let added = self.outbox_call(Call::Add(record), timeout).await?;
+        let added = match self.outbox_call(Call::Add(record.clone()), timeout).await {
+            // The statements were checked against this node's copy, which may lack a new table. Only
+            // then does the call wait, so that a valid write never depends on the cluster.
+            Err(error) if error.kind() == ErrorKind::Sql => {
+                let as_for_a_query = ReadOptions { timeout, ..ReadOptions::default() };
+                self.catch_up(&as_for_a_query, 0).await.map_err(|_| error)?;
+                self.outbox_call(Call::Add(record), timeout).await?
+            }
+            added => added?,
+        };
         let OutboxAdded { id, results } = body_of!(OutboxAdded, added)?;
         Ok((id, codec::results_from_proto(results.unwrap_or_default())?))
     }

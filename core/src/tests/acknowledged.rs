@@ -57,6 +57,23 @@ async fn reads_continue_while_every_apply_queue_is_full() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_outbox_knows_a_table_that_its_node_has_yet_to_apply() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes: [Node; 3] = cluster(dir.path()).await;
+    let paused = pause_apply(&nodes[1]);
+    nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let outbox = nodes[1].outbox();
+    let (added, ()) = tokio::join!(outbox.add(INSERT, ()), async {
+        sleep(MOMENT).await;
+        drop(paused);
+    });
+    added.unwrap();
+    outbox.flush(None).await.unwrap();
+    assert_eq!(count(&nodes[1], Acknowledged, 30_000).await.unwrap(), 1);
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_covers_what_its_predecessor_acknowledged() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster_with_table(&dir).await;
