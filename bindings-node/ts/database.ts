@@ -39,7 +39,6 @@ import type {
   Rows,
   ScriptSummary,
   SessionOptions,
-  SignalOptions,
   Sql,
   Statement,
   StreamOptions,
