@@ -275,6 +275,29 @@ def test_no_write_reaches_the_row_that_has_taken_its_key(
     assert column(phone, NOTES) == ["independent"]
 
 
+def test_a_key_that_a_query_has_shown_between_two_commits_is_protected(fleet: Fleet) -> None:
+    other = fleet.server.create_database("other")
+    other.execute("CREATE TABLE u(v)")
+    with fleet.device(offline_writes=True) as phone:
+        blocked = phone.database("other")
+        phone.suspend()
+        blocked.execute("INSERT INTO u VALUES (1)")
+        phone.execute(ADD_ITEM, ["mine"])
+        # The first write waits for this lock, so the second stays pending while commits arrive.
+        with other.transaction() as transaction:
+            transaction.execute("INSERT INTO u VALUES (2)")
+            phone.resume()
+            for key in 2, 3:
+                fleet.server.execute(ADD_ITEM, ["theirs"])
+                until(lambda key=key: column(phone, "SELECT id FROM t WHERE v = 'mine'") == [key])
+            with pytest.raises(quorumlite.Error) as refused:
+                phone.execute("UPDATE t SET v = 'changed' WHERE id = 2")
+            assert refused.value.code == "OUTBOX_DEPENDENCY"
+            phone.execute(ADD_ITEM, ["independent"])
+        assert synchronize(phone) == {}
+    assert column(fleet.server, "SELECT v FROM t") == ["theirs", "theirs", "mine", "independent"]
+
+
 def test_dependent_writes_are_applied_if_the_key_stays(
     phone: quorumlite.Node, fleet: Fleet
 ) -> None:

@@ -17,23 +17,14 @@ use quorumlite_archive::{Archive, Catalog, Name, StoredKey, fingerprint};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::role::Role;
 use quorumlite_consensus::not_ready;
-use quorumlite_system::proto::KeyRotation;
 use quorumlite_system::{Action, BACKUP_KEY_FEATURE_VERSION};
 
 use super::service::BackupService;
-use super::writer::BackupWriter;
+use super::writer::{BackupWriter, ChosenKey};
 use crate::routing::Caller;
 use crate::writes::Writes;
 
 const HOW_TO_ROTATE: &str = "call rotate_backup_key() or run `quorumlite rotate-backup-key DIR`";
-
-/// The key of a node's uploads.
-#[derive(Clone, Default)]
-pub(super) struct ChosenKey {
-    pub key: Option<String>,
-    /// The last rotation when it was chosen. The choice holds until the next one.
-    pub rotation: Option<KeyRotation>,
-}
 
 /// How the keys of the voters compare with this node's.
 #[derive(Default)]
@@ -113,11 +104,6 @@ impl BackupWriter {
         let key = chosen.inspect_err(|_| self.backups.progress.lock().set_from(catalog))?;
         self.key = ChosenKey { key, rotation };
         Ok(())
-    }
-
-    /// Whether no rotation has been applied since the key was chosen.
-    pub(super) fn is_key_current(&self) -> bool {
-        self.backups.consensus.system_database().key_rotation() == self.key.rotation
     }
 
     /// Whether `base`, which has `key`, and the segments after it need no other key than the chosen

@@ -19,9 +19,8 @@ use tokio::task::JoinHandle;
 use tracing::Instrument;
 
 use super::check::{Check, Verdict};
-use super::key::ChosenKey;
 use super::service::{BackupService, Destination, Retries, Work, task_failed};
-use super::writer::BackupWriter;
+use super::writer::{BackupWriter, ChosenKey};
 use quorumlite_archive::{Archive, Backups, Kind, Name, Point, StoredKey};
 use quorumlite_base::random::random_u64;
 

@@ -11,9 +11,9 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::{backup_failed, check_free_space};
 use quorumlite_base::host::files;
+use quorumlite_system::proto::KeyRotation;
 use quorumlite_system::verify_image;
 
-use super::key::ChosenKey;
 use super::service::BackupService;
 use crate::proto::ArchivedEntry;
 use crate::replica::POLL_INTERVAL;
@@ -39,9 +39,22 @@ pub(super) struct BackupWriter {
     pub epoch: u64,
 }
 
+/// The key of a node's uploads.
+#[derive(Clone, Default)]
+pub(super) struct ChosenKey {
+    pub key: Option<String>,
+    /// The last rotation when it was chosen. The choice holds until the next one.
+    pub rotation: Option<KeyRotation>,
+}
+
 impl BackupWriter {
     pub(super) fn is_current(&self) -> bool {
         self.leads_in_term() && self.is_key_current()
+    }
+
+    /// Whether no rotation has been applied since the key was chosen.
+    fn is_key_current(&self) -> bool {
+        self.backups.consensus.system_database().key_rotation() == self.key.rotation
     }
 
     fn leads_in_term(&self) -> bool {

@@ -12,7 +12,7 @@
 //! to itself or replaces rows. Otherwise the numbers in a log of measurements would be taken for its
 //! rowids.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use quorumlite_base::error::Result;
@@ -29,6 +29,24 @@ pub(super) struct Dependencies {
     /// Both are by the table's name in lower case.
     tables: BTreeMap<String, InsertedRows>,
     schemas: BTreeMap<String, Option<Arc<TableKeys>>>,
+}
+
+/// The other rowids that a pending write has had in the latest views, where the application may have
+/// read them.
+#[derive(Default)]
+pub(super) struct ShownKeys(VecDeque<proto::InsertedKeys>);
+
+impl ShownKeys {
+    /// Every commit may cause a new view, and a write may stay pending for long.
+    const MAX_COUNT: usize = 32;
+
+    pub(super) fn add(&mut self, shown: Vec<proto::InsertedKeys>) {
+        for keys in shown {
+            self.0.retain(|known| *known != keys);
+            self.0.push_front(keys);
+        }
+        self.0.truncate(Self::MAX_COUNT);
+    }
 }
 
 /// For the ID of each required write, the bits of what must not change about its keys.
@@ -101,15 +119,16 @@ impl Dependencies {
         Ok(())
     }
 
-    /// Adds the rowids that `record` had when it was added, and may have no longer. The application
-    /// may still use them.
-    pub(super) fn add_original_keys(
+    /// Adds the rowids that `record` had when it was added or in earlier views, and may have no
+    /// longer. The application may still use them.
+    pub(super) fn add_earlier_keys(
         &mut self,
         connection: &mut Connection,
         record: &OutboxRecord,
+        shown: &ShownKeys,
         mentions: &Mentions,
     ) -> Result<()> {
-        for proto::InsertedKeys { table, first, last, .. } in &record.keys {
+        for proto::InsertedKeys { table, first, last, .. } in record.keys.iter().chain(&shown.0) {
             if let Some((known, insert)) = self.rows_of(connection, table, record, mentions)?
                 && known.keys.rowid == Rowid::Key
             {

@@ -38,6 +38,7 @@ use quorumlite_sqlite::{Origin, Pool};
 use tokio::sync::{OwnedMutexGuard, watch};
 
 use self::changes::Changes;
+use self::dependencies::ShownKeys;
 pub(crate) use self::store::Answered;
 use self::store::Store;
 use self::view::{Draft, View};
@@ -67,6 +68,8 @@ pub(crate) struct PendingWrites {
 struct State {
     store: Store,
     views: BTreeMap<String, View>,
+    /// By the ID of a pending write.
+    shown_keys: BTreeMap<u64, ShownKeys>,
 }
 
 /// The answer to a connection that asks for an overlay.
@@ -233,10 +236,11 @@ impl PendingWrites {
     }
 
     /// Gives a new `draft` the pending writes of its database.
-    fn complete(&self, draft: &mut Draft, state: &State, database: &str) -> Result<()> {
+    fn complete(&self, draft: &mut Draft, state: &mut State, database: &str) -> Result<()> {
         let Some(decided) = self.decided.as_ref().filter(|_| draft.is_new) else { return Ok(()) };
         for id in state.store.pending_of(database) {
-            draft.replay(&state.store.read(id, WriteState::Pending)?, decided)?;
+            let record = state.store.read(id, WriteState::Pending)?;
+            draft.replay(&record, decided, state.shown_keys.entry(id).or_default())?;
         }
         Ok(())
     }
@@ -274,6 +278,7 @@ impl PendingWrites {
         self.with_state(move |this, state| {
             let mut databases = BTreeSet::new();
             let rejected = state.store.settle(&answered, |id, database| {
+                state.shown_keys.remove(&id);
                 if let Some(decided) = &this.decided {
                     decided.forget(id);
                     databases.insert(database.to_owned());

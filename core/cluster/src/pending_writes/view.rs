@@ -19,7 +19,7 @@ use quorumlite_sqlite::{
     has_keyword, inserted_table,
 };
 
-use super::dependencies::Dependencies;
+use super::dependencies::{Dependencies, ShownKeys};
 use super::mentions::Mentions;
 use super::table_keys::Rowid;
 use crate::codec;
@@ -100,8 +100,14 @@ impl Draft {
         Some(View { base_version: self.base.version, overlay, writes })
     }
 
-    /// Runs the pending write `record` again, unless the snapshot has its outcome.
-    pub(super) fn replay(&mut self, record: &OutboxRecord, decided: &DecidedWrites) -> Result<()> {
+    /// Runs the pending write `record` again, unless the snapshot has its outcome. If it gets
+    /// other rowids than at first, they are added to `shown`.
+    pub(super) fn replay(
+        &mut self,
+        record: &OutboxRecord,
+        decided: &DecidedWrites,
+        shown: &mut ShownKeys,
+    ) -> Result<()> {
         // Version 0.3 did not store which of its writes the files have, so those stay hidden.
         if record.clock.is_none() && record.steps.is_empty() && record.error.is_none() {
             return Ok(());
@@ -116,6 +122,10 @@ impl Draft {
             }
             None => match self.run(record, &statements, REPLAY_TIME)? {
                 (Ran { result: Ok(_), changed_keys }, rows) => {
+                    if changed_keys != 0 {
+                        let dependencies = &mut self.writes.dependencies;
+                        shown.add(dependencies.inserted_keys(&mut self.connection, &rows)?);
+                    }
                     self.commit_rows(record, &mentions, &rows)?;
                     Outcome::Applied { changed_keys }
                 }
@@ -127,7 +137,8 @@ impl Draft {
         }
         // A copy of the database does not say with which keys it has a write.
         if outcome != Outcome::AS_ADDED || decided.is_some() {
-            self.writes.dependencies.add_original_keys(&mut self.connection, record, &mentions)?;
+            let dependencies = &mut self.writes.dependencies;
+            dependencies.add_earlier_keys(&mut self.connection, record, shown, &mentions)?;
         }
         Ok(())
     }

@@ -83,9 +83,10 @@ fn check_commits_on(machine: usize) {
         first.and(second)
     });
     let result = result.unwrap_or_else(|| broken!("a transaction on {} hangs", name(machine)));
-    // That workload makes commits fail on purpose, and so those of the lock's next holders.
-    let may_conflict =
-        world().plan.workloads.contains(&Workload::Unique) && !world().is_quiescing();
+    // These workloads make commits fail on purpose, and so those of the lock's next holders.
+    let fails_commits =
+        |workload: &Workload| matches!(workload, Workload::Unique | Workload::Locks);
+    let may_conflict = world().plan.workloads.iter().any(fails_commits) && !world().is_quiescing();
     if let Err(error) = result
         && !(may_conflict && error.has_cause(ConflictCause::StaleBase))
     {
