@@ -89,6 +89,12 @@ impl Replica {
         self.selection.database_at(path).is_some_and(|name| self.node.has_database(&name))
     }
 
+    /// Whether `path` belongs to a database whose files the node has yet to move or delete. The log
+    /// may have renamed or dropped that already.
+    pub(crate) fn is_in_use_by_node(&self, path: &Path) -> bool {
+        self.selection.database_at(path).is_some_and(|name| self.selection.places.is_in_use(&name))
+    }
+
     /// Says which folders have files that were set aside, until the user deletes those.
     pub(crate) fn report_kept(&self) {
         for folder in &self.selection.folders {

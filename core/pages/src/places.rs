@@ -314,8 +314,9 @@ impl Places {
         }
     }
 
-    /// Whether the node has opened a file as the database `name`, and has not dropped it.
-    fn is_in_use(&self, name: &str) -> bool {
+    /// Whether the node has opened a file as the database `name`, and has not dropped it. After a drop,
+    /// this holds until its journals are gone too.
+    pub fn is_in_use(&self, name: &str) -> bool {
         self.private_path(name, "checksums").exists()
     }
 

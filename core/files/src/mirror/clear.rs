@@ -138,7 +138,9 @@ impl Mirror<'_> {
             self.present.insert(key_of(&found.stat));
             return Ok(true);
         }
-        if self.replica.is_database(path) {
+        if self.replica.is_database(path)
+            || wanted.is_none() && self.replica.is_in_use_by_node(path)
+        {
             self.database_files += 1;
             return Ok(true);
         }
