@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorumlite::{Config, Error, ErrorCode, Node, supervision};
+use quorumlite::{Config, Error, ErrorCode, Member, Node, Status, supervision};
 use serde_json::json;
 
 use super::monitor::is_standby;
@@ -14,6 +14,9 @@ use crate::run::require_database;
 
 /// The old instance has half of this to stop.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long the command waits for a leader.
+const ELECTION_TIME: Duration = Duration::from_secs(5);
 
 /// Short, so that a target that gives up at once is noticed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -53,12 +56,25 @@ pub fn move_application(dir: &Path, member: Option<String>, json: bool) -> Resul
     Ok(writeln!(io::stdout(), "{text}")?)
 }
 
-async fn choose_target(node: &Node, wanted: Option<String>) -> Result<String, Failure> {
-    let members = node.members().await?;
-    let status = node.status()?;
-    if let Some(reason) = status.not_serving {
-        return Err(Error::new(ErrorCode::NotReady, reason).into());
+/// The members and the node's status, once it serves. The leadership follows the active instance, so
+/// there is no leader for a moment after each failover.
+async fn once_serving(node: &Node) -> Result<(Vec<Member>, Status), Failure> {
+    let began = Instant::now();
+    loop {
+        let members = node.members().await?;
+        let status = node.status()?;
+        match status.not_serving {
+            None => return Ok((members, status)),
+            Some(reason) if began.elapsed() > ELECTION_TIME => {
+                return Err(Error::new(ErrorCode::NotReady, reason).into());
+            }
+            Some(_) => tokio::time::sleep(POLL_INTERVAL).await,
+        }
     }
+}
+
+async fn choose_target(node: &Node, wanted: Option<String>) -> Result<String, Failure> {
+    let (members, status) = once_serving(node).await?;
     let Some(active) = status.active_node else {
         let message = "there is no single active instance: the application must run under \
                        `quorumlite run` in a cluster, with --instances one";
