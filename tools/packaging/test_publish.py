@@ -26,7 +26,12 @@ REAL_DIST = os.environ.get("QUORUMLITE_DIST")
 
 
 def needs(program):
-    return pytest.mark.skipif(not shutil.which(program), reason=f"needs {program}")
+    """Skips a test without `program`, and lists that in the summary of the stages."""
+    is_missing = not shutil.which(program)
+    if is_missing:
+        with open(os.environ.get("QUORUMLITE_SKIP_LOG", os.devnull), "a") as log:
+            log.write(f"SKIPPED: tests that need {Path(program).name} (make publish-rehearsal)\n")
+    return pytest.mark.skipif(is_missing, reason=f"needs {program}")
 
 
 def write(path, text):

@@ -36,7 +36,7 @@ type Content = Box<dyn Read + Send>;
 pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     require_database(&args.dir)?;
     let BackupArgs { overwrite, vacuum, format, compress, after, ref file, .. } = args;
-    let is_encrypted = args.encrypt || args.node.stores.has_only_key_file();
+    let is_encrypted = args.encrypt || args.node.stores.has_key_file();
     let key =
         is_encrypted.then(|| required_key(&args.node, "--encrypt needs a key")).transpose()?;
     let options =
@@ -186,7 +186,7 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     // Open the file first, because opening the node creates a directory.
     let (head, content) = open_content(&args.file)?;
     // The variable may be set only for the node's automatic backups, so it refuses no plain file.
-    let needs_key = has_backup_header(&head) || args.node.stores.has_only_key_file();
+    let needs_key = has_backup_header(&head) || args.node.stores.has_key_file();
     let reason = format!("{} is encrypted", args.file.display());
     let key = needs_key.then(|| required_key(&args.node, &reason)).transpose()?;
     let is_database = needs_key || head == DATABASE;

@@ -92,6 +92,10 @@ pub fn verify(args: VerifyArgs, json: bool) -> Result<(), Failure> {
         return Err(Failure::Ended(DAMAGED));
     }
     let Some(restored) = restored else {
+        // SQLite takes an empty file for a database, and a backup through a pipe may have failed.
+        if !std::fs::metadata(&args.url).is_ok_and(|file| file.is_file() && file.len() > 1) {
+            return Err(Failure::usage(format!("{} is empty, and so is no backup", args.url)));
+        }
         return Ok(print_result(json, json!({ "ok": true }), &format!("ok: {}", args.url))?);
     };
     check_complete(&restored)?;

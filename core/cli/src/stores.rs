@@ -77,9 +77,9 @@ impl StoreOptions {
         self.restore.is_some() || self.requested.is_some()
     }
 
-    /// Whether there is a key file that is not meant for automatic backups.
-    pub fn has_only_key_file(&self) -> bool {
-        self.backup_key_file.is_some() && !self.are_given()
+    /// Whether the command line names a key file.
+    pub fn has_key_file(&self) -> bool {
+        self.backup_key_file.is_some()
     }
 
     /// Adds these options to `config`.

@@ -232,6 +232,9 @@ fn backups_are_encrypted_with_the_keys_from_the_environment() {
     assert!(say(&[], "backup node second --backup-key-file key").1.contains("(encrypted)"));
     assert_eq!(say(&[OLD, NEW], "verify second"), (Some(0), "ok: second\n".into(), "".into()));
     assert!(say(&[NEW, OLD], "verify second").2.contains("needs one of the old keys"));
+    assert!(say(&[], "backup node third --backup-key-file key --backups other").1.contains("(enc"));
+    std::fs::write(dir.path().join("empty"), "").expect("an empty file");
+    fails(&[], "verify empty", "empty");
     let mut from_variable = quorumlite("verify second");
     from_variable.current_dir(&dir).env("QUORUMLITE_BACKUP_KEY_FILE", "key");
     assert_eq!(outcome(&run(from_variable, "")).0, Some(0));

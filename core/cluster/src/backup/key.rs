@@ -14,7 +14,8 @@
 use std::time::Instant;
 
 use quorumlite_archive::{Archive, Catalog, Name, StoredKey, fingerprint};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::role::Role;
 use quorumlite_consensus::not_ready;
 use quorumlite_system::{Action, BACKUP_KEY_FEATURE_VERSION};
@@ -179,6 +180,18 @@ impl BackupWriter {
 impl BackupService {
     /// See `Node::rotate_backup_key`. Returns the log index of the rotation.
     pub async fn rotate_key(&self, writes: &Writes, deadline: Instant) -> Result<u64> {
+        let checked = env::timeout_at(deadline, self.check_new_key()).await.map_err(|_| {
+            let message = "the key was not rotated, because the members or the store of the backups \
+                           did not answer in time: check them, and try again";
+            Error::new(ErrorCode::Timeout, message)
+        })?;
+        let rotation = Action::RotateBackupKey(checked?);
+        let results = writes.command(rotation, Caller::default(), deadline).await?;
+        Ok(results.last().map_or(0, |result| result.index))
+    }
+
+    /// Returns the fingerprint of this node's key, if the cluster may rotate to it.
+    async fn check_new_key(&self) -> Result<String> {
         let me = self.replica.node_id();
         let system = self.consensus.system_database();
         let Some((archive, options)) = self.destination.lock().clone() else {
@@ -210,9 +223,7 @@ impl BackupService {
                  with the new one"
             )));
         }
-        let rotation = Action::RotateBackupKey(fingerprint(options.key.as_deref()));
-        let results = writes.command(rotation, Caller::default(), deadline).await?;
-        Ok(results.last().map_or(0, |result| result.index))
+        Ok(fingerprint(options.key.as_deref()))
     }
 
     async fn is_in_use(&self, archive: &Archive, key: Option<&str>) -> Result<bool> {
