@@ -192,6 +192,8 @@ async fn write() {
     let temporary = tempfile::tempdir().unwrap();
     write_standalone(temporary.path()).await;
     write_member_and_device(temporary.path()).await;
+    // This file would keep the member's data directory out of the repository.
+    fs::remove_file(temporary.path().join("app/.quorumlite/.gitignore")).unwrap();
 
     let current = root().join(env!("CARGO_PKG_VERSION"));
     if current.exists() {
