@@ -41,6 +41,8 @@ struct Symptoms {
     shared_delay: Option<Instant>,
     /// When this node has last looked for a successor because it avoids leadership.
     last_search: Option<Instant>,
+    /// The fault for which a handover was logged. That is repeated until it takes effect.
+    logged_handover: Option<Fault>,
 }
 
 impl Monitor {
@@ -208,7 +210,13 @@ impl Monitor {
                     self.record_handover();
                     tracing::info!(successor, "this leader hands over, because {fault}");
                 }
-                Ok(()) => tracing::warn!(successor, "this leader hands over, because {fault}"),
+                Ok(()) if self.symptoms.logged_handover == Some(fault) => {
+                    tracing::debug!(successor, "this leader hands over again, because {fault}");
+                }
+                Ok(()) => {
+                    self.symptoms.logged_handover = Some(fault);
+                    tracing::warn!(successor, "this leader hands over, because {fault}");
+                }
                 Err(error) => tracing::debug!(%error, "this leader stays, although {fault}"),
             },
             Action::StepDown => {
