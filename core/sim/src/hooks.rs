@@ -56,9 +56,9 @@ fn write() {
     // The simulator itself writes to flip bits.
     let Some(machine) = this_machine() else { return };
     let frozen_until = world().machine(machine).disk_frozen_until;
-    if frozen_until > kernel::now() {
-        sleep(frozen_until - kernel::now());
-    }
+    // By a slow clock, the caller would miss the moment in which a slow disk works, and each of its
+    // writes would take a whole period.
+    kernel::sleep_until(frozen_until);
 }
 
 fn sync() {

@@ -70,6 +70,7 @@ struct State {
     syncs: usize,
     written: usize,
     injected: usize,
+    is_broken: bool,
     /// The workload phase and the path of the first failed call.
     failed: Option<(&'static str, PathBuf)>,
     /// The current workload phase.
@@ -129,8 +130,7 @@ impl Watch {
 
     /// Whether a call has failed for another reason than lack of space.
     pub fn is_broken(&self) -> bool {
-        let state = lock(&self.0.state);
-        state.injected > 0 && matches!(state.fault, Some(Fault::Sync(_) | Fault::Io(_)))
+        lock(&self.0.state).is_broken
     }
 
     /// Whether calls that need space fail now.
@@ -223,6 +223,7 @@ impl State {
             _ => return None,
         };
         self.injected += 1;
+        self.is_broken |= error != libc::ENOSPC;
         if self.failed.is_none() {
             let path = match target {
                 Target::Dir(path) => Some(path),

@@ -17,5 +17,5 @@ mod scheduler;
 pub use heap::heap_bytes;
 pub use scheduler::{
     Process, count_as_sleep, fingerprint, is_paused, jump_wall_clock, kill, now, pause, resume,
-    settle, spawn, start, this_process, with_random,
+    settle, sleep_until, spawn, start, this_process, with_random,
 };

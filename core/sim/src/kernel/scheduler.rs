@@ -135,6 +135,14 @@ pub fn jump_wall_clock(process: Process, ahead_ms: i64) {
     kernel(|kernel| kernel.clocks[process.0].ahead_ms = ahead_ms);
 }
 
+/// Sleeps until [`now`] is `time`, however fast the caller's clock runs.
+pub fn sleep_until(time: Duration) {
+    if time > now() {
+        reschedule(State::Waiting(0, Some(time)));
+        kernel(|kernel| kernel.me().has_timed_out = false);
+    }
+}
+
 /// Returns when all other threads are blocked, so that none is in a short critical section such as
 /// holding a lock shared by all simulated processes.
 pub fn settle() {
