@@ -42,11 +42,10 @@ def main(home: Path) -> None:
     check("direct and queued writes")
 
     network.is_cut = True
-    seen = phone(NUMBERS)
     write()
     phone.kill()
     phone.start()
-    assert phone(NUMBERS) == seen
+    assert phone(NUMBERS) == written, "it does not read its pending writes"
     assert phone("node.status().connected, len(node.outbox.pending())") == [False, 5]
     network.is_cut = False
     check("a restart while the link is cut")

@@ -8,6 +8,7 @@ import json
 import os
 import subprocess
 import sys
+import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -132,6 +133,8 @@ def test_tenants_survive_the_loss_of_the_leader(servers: list[Server], count: in
     acknowledged: dict[str, dict[str, Any]] = {tenant: {} for tenant in tenants}
     failures: list[str] = []
     killed: list[Server] = []
+    is_killed = threading.Event()
+    begun = itertools.count(1)
     written = itertools.count(1)
 
     def ask(through: list[Server], first: int, *request: Any) -> tuple[int, Any]:
@@ -158,12 +161,16 @@ def test_tenants_survive_the_loss_of_the_leader(servers: list[Server], count: in
             if server.status()["state"] == "leader":
                 server.kill()
                 killed.append(server)
+                is_killed.set()
                 return True
         return False
 
     def write(job: tuple[int, int]) -> None:
         # All tenants use the same keys, but different amounts.
         n, turn = job
+        # Fast servers could otherwise finish all writes while the test looks for the leader.
+        if next(begun) > 2 * count:
+            assert is_killed.wait(HANG)
         key, body = f"key-{turn % 4}", {"amount": n + 1}
         status, entry = ask(servers, n + turn, "POST", f"{tenants[n]}/entries", body, key)
         assert (status, entry.get("amount")) == (201, n + 1), entry
