@@ -54,10 +54,11 @@ pub fn retry_until<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'st
     bound: Duration,
     work: fn(usize, Node) -> F,
 ) -> T {
+    // Verifying all workloads takes dozens of round trips in a row.
+    let attempt = bound.min(BOUND / 3 + world().plan.latency * 100);
     let mut result = None;
     world().wait_until(bound, || {
-        result =
-            world().call(machine, bound.min(BOUND / 3), move |node| work(machine, node)).flatten();
+        result = world().call(machine, attempt, move |node| work(machine, node)).flatten();
         result.is_some()
     });
     result.unwrap_or_else(|| broken!("{} does not serve: {}", name(machine), statuses()))
