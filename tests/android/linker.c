@@ -53,6 +53,8 @@ static _Noreturn void unavailable(const char *name) {
 
 void getifaddrs(void) { unavailable(__func__); }
 void freeifaddrs(void) { unavailable(__func__); }
+void getgrgid_r(void) { unavailable(__func__); }
+void getgrnam_r(void) { unavailable(__func__); }
 
 // ---- Starting the process
 
