@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import shutil
 import threading
 from collections.abc import Iterator
@@ -275,27 +276,81 @@ def test_no_write_reaches_the_row_that_has_taken_its_key(
     assert column(phone, NOTES) == ["independent"]
 
 
-def test_a_key_that_a_query_has_shown_between_two_commits_is_protected(fleet: Fleet) -> None:
+@contextlib.contextmanager
+def stalled_outbox(fleet: Fleet, phone: quorumlite.Node, write: str) -> Iterator[None]:
+    """Adds `write`, which stays pending while the phone receives commits."""
     other = fleet.server.create_database("other")
     other.execute("CREATE TABLE u(v)")
-    with fleet.device(offline_writes=True) as phone:
-        blocked = phone.database("other")
-        phone.suspend()
-        blocked.execute("INSERT INTO u VALUES (1)")
-        phone.execute(ADD_ITEM, ["mine"])
-        # The first write waits for this lock, so the second stays pending while commits arrive.
-        with other.transaction() as transaction:
-            transaction.execute("INSERT INTO u VALUES (2)")
-            phone.resume()
-            for key in 2, 3:
-                fleet.server.execute(ADD_ITEM, ["theirs"])
-                until(lambda key=key: column(phone, "SELECT id FROM t WHERE v = 'mine'") == [key])
-            with pytest.raises(quorumlite.Error) as refused:
-                phone.execute("UPDATE t SET v = 'changed' WHERE id = 2")
-            assert refused.value.code == "OUTBOX_DEPENDENCY"
-            phone.execute(ADD_ITEM, ["independent"])
+    blocked = phone.database("other")
+    blocked.query("SELECT * FROM u", consistency="linearizable")
+    phone.suspend()
+    blocked.execute("INSERT INTO u VALUES (1)")
+    phone.execute(write)
+    # The first write waits for this lock, and the second for the first.
+    with other.transaction() as transaction:
+        transaction.execute("INSERT INTO u VALUES (2)")
+        phone.resume()
+        yield
+
+
+def wait_for_key(phone: quorumlite.Node, key: int) -> None:
+    until(lambda: column(phone, "SELECT id FROM t WHERE v = 'mine'") == [key])
+
+
+def assert_key_is_refused(phone: quorumlite.Node, key: int) -> None:
+    with pytest.raises(quorumlite.Error) as refused:
+        phone.execute("UPDATE t SET v = 'changed' WHERE id = ?", [key])
+    assert refused.value.code == "OUTBOX_DEPENDENCY"
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_key_that_a_query_has_shown_between_two_commits_is_protected(
+    fleet: Fleet, restarts: bool
+) -> None:
+    # The row of the phone skips the keys 4 and 5.
+    shown = [2, 3, *range(6, 40)]
+    with contextlib.ExitStack() as stack:
+        phone = stack.enter_context(fleet.device(offline_writes=True))
+        with stalled_outbox(fleet, phone, "INSERT INTO t(v) VALUES ('mine')"):
+            for previous, key in itertools.pairwise([1, *shown]):
+                fleet.server.execute_many(ADD_ITEM, [["theirs"]] * (key - previous))
+                wait_for_key(phone, key)
+            if restarts:
+                phone.close()
+                phone = stack.enter_context(fleet.device(offline_writes=True))
+            for key in shown:
+                assert_key_is_refused(phone, key)
+            phone.execute("UPDATE t SET v = 'independent' WHERE id = 4")
         assert synchronize(phone) == {}
-    assert column(fleet.server, "SELECT v FROM t") == ["theirs", "theirs", "mine", "independent"]
+    changed = fleet.server.query("SELECT id, v FROM t WHERE v != 'theirs'")
+    assert [tuple(row) for row in changed] == [(4, "independent"), (39, "mine")]
+
+
+def test_a_shown_key_is_protected_after_the_row_has_its_first_key_again(fleet: Fleet) -> None:
+    write = "INSERT INTO t(v) VALUES ('mine')"
+    with fleet.device(offline_writes=True) as phone, stalled_outbox(fleet, phone, write):
+        fleet.server.execute(ADD_ITEM, ["theirs"])
+        wait_for_key(phone, 2)
+        fleet.server.execute("DELETE FROM t")
+        wait_for_key(phone, 1)
+        assert_key_is_refused(phone, 2)
+        phone.execute("UPDATE t SET v = 'changed' WHERE id = 1")
+
+
+def test_the_key_of_a_write_that_first_inserted_nothing_is_protected(fleet: Fleet) -> None:
+    write = "INSERT INTO t(v) SELECT 'mine' FROM t LIMIT 1"
+    with fleet.device(offline_writes=True) as phone, stalled_outbox(fleet, phone, write):
+        fleet.server.execute(ADD_ITEM, ["theirs"])
+        wait_for_key(phone, 2)
+        assert_key_is_refused(phone, 2)
+
+
+def test_all_keys_of_a_write_are_protected_if_they_have_gaps(fleet: Fleet) -> None:
+    write = "INSERT INTO t(id, v) VALUES (NULL, 'mine'), (1000, 'chosen')"
+    with fleet.device(offline_writes=True) as phone, stalled_outbox(fleet, phone, write):
+        fleet.server.execute(ADD_ITEM, ["theirs"])
+        wait_for_key(phone, 2)
+        assert_key_is_refused(phone, 1)
 
 
 def test_dependent_writes_are_applied_if_the_key_stays(

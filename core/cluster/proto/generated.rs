@@ -57,11 +57,6 @@ pub struct InsertedKeys {
     /// Of their rowids, in order.
     #[prost(fixed64, tag = "3")]
     pub hash: u64,
-    /// The last run of consecutive rowids. Only the device uses these.
-    #[prost(sint64, tag = "4")]
-    pub first: i64,
-    #[prost(sint64, tag = "5")]
-    pub last: i64,
 }
 /// An earlier write of the same outbox, without which a write must not be applied.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -481,6 +476,24 @@ pub struct OutboxRecord {
     /// The tables that it may change, in lower case. None are listed if it may change any.
     #[prost(string, repeated, tag = "9")]
     pub tables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What it has inserted on the device, into tables whose rowid is their key. This is not sent.
+    #[prost(message, repeated, tag = "10")]
+    pub rowids: ::prost::alloc::vec::Vec<Rowids>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rowids {
+    #[prost(string, tag = "1")]
+    pub table: ::prost::alloc::string::String,
+    /// In ascending order, with a gap between any two.
+    #[prost(message, repeated, tag = "2")]
+    pub ranges: ::prost::alloc::vec::Vec<RowidRange>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RowidRange {
+    #[prost(sint64, tag = "1")]
+    pub first: i64,
+    #[prost(sint64, tag = "2")]
+    pub last: i64,
 }
 /// The pending writes that the cluster has decided, as far as a device has received that.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -502,6 +515,19 @@ pub struct DecidedWrite {
     /// See `Receipt.changed_keys`.
     #[prost(uint64, tag = "5")]
     pub changed_keys: u64,
+}
+/// The rowids that a device's reads have shown for pending writes, besides those in their records.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShownKeys {
+    #[prost(message, repeated, tag = "1")]
+    pub writes: ::prost::alloc::vec::Vec<ShownWrite>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShownWrite {
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub rowids: ::prost::alloc::vec::Vec<Rowids>,
 }
 /// Asks which writes of an outbox a copy of a database has. The answer is the same message, in which
 /// each of the epochs has the sequence number of its last such write, or 0.

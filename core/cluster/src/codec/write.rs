@@ -43,12 +43,7 @@ pub(crate) fn deferred_to_proto(
     deferred: &Deferred,
 ) -> (Option<proto::Clock>, Vec<proto::InsertedKeys>) {
     let clock = |Clock { timestamp_us, seed }| proto::Clock { timestamp_us, seed };
-    let keys = |InsertedKeys { table, count, hash }| proto::InsertedKeys {
-        table,
-        count,
-        hash,
-        ..Default::default()
-    };
+    let keys = |InsertedKeys { table, count, hash }| proto::InsertedKeys { table, count, hash };
     (deferred.clock.map(clock), deferred.keys.iter().cloned().map(keys).collect())
 }
 
@@ -60,7 +55,6 @@ pub(crate) fn deferred_from_proto(
         return Err(malformed("a write"));
     }
     let clock = clock.map(|proto::Clock { timestamp_us, seed }| Clock { timestamp_us, seed });
-    let convert =
-        |proto::InsertedKeys { table, count, hash, .. }| InsertedKeys { table, count, hash };
+    let convert = |proto::InsertedKeys { table, count, hash }| InsertedKeys { table, count, hash };
     Ok(Deferred { clock, keys: keys.into_iter().map(convert).collect() })
 }

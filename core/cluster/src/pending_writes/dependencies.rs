@@ -11,8 +11,11 @@
 //! The exception is a write that only appends rows to the same table, unless that has a foreign key
 //! to itself or replaces rows. Otherwise the numbers in a log of measurements would be taken for its
 //! rowids.
+//!
+//! The cluster checks that an insert gets the rowids that it had when it was added. It knows nothing
+//! of those that it had only in later views, so a write that uses one of them is refused.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorumlite_base::error::Result;
@@ -21,7 +24,7 @@ use quorumlite_sqlite::{Connection, InsertedKeys, WrittenRows};
 use super::inserted_rows::{Insert, InsertedRows};
 use super::mentions::Mentions;
 use super::table_keys::{Rowid, TableKeys};
-use crate::proto::{self, OutboxRecord, Requirement};
+use crate::proto::{self, OutboxRecord, Requirement, Rowids};
 
 /// The rows that the pending writes of one database insert.
 #[derive(Default)]
@@ -31,27 +34,14 @@ pub(super) struct Dependencies {
     schemas: BTreeMap<String, Option<Arc<TableKeys>>>,
 }
 
-/// The other rowids that a pending write has had in the latest views, where the application may have
-/// read them.
+/// What a new write requires of the pending ones.
 #[derive(Default)]
-pub(super) struct ShownKeys(VecDeque<proto::InsertedKeys>);
-
-impl ShownKeys {
-    /// Every commit may cause a new view, and a write may stay pending for long.
-    const MAX_COUNT: usize = 32;
-
-    pub(super) fn add(&mut self, shown: Vec<proto::InsertedKeys>) {
-        for keys in shown {
-            self.0.retain(|known| *known != keys);
-            self.0.push_front(keys);
-        }
-        self.0.truncate(Self::MAX_COUNT);
-    }
+pub(super) struct Required {
+    /// For the ID of each required write, the bits of what must not change about its keys.
+    keys: BTreeMap<u64, u64>,
+    /// The ID of a write of which it uses a rowid that the cluster cannot check.
+    pub(super) unchecked: Option<u64>,
 }
-
-/// For the ID of each required write, the bits of what must not change about its keys.
-#[derive(Default)]
-struct Required(BTreeMap<u64, u64>);
 
 impl Dependencies {
     /// The keys of `table`, if it is an ordinary one.
@@ -82,17 +72,28 @@ impl Dependencies {
     ) -> Result<Vec<proto::InsertedKeys>> {
         let mut keys = Vec::new();
         for (table, rowids) in &rows.inserted {
-            let run = rowids.chunk_by(|a, b| a.checked_add(1) == Some(*b)).next_back();
-            if let Some(run) = run
-                && self.table_keys(connection, table)?.is_some()
-            {
+            if self.table_keys(connection, table)?.is_some() {
                 let InsertedKeys { table, count, hash } = InsertedKeys::of(table, rowids);
-                let (first, last) = (run[0], run[run.len() - 1]);
-                keys.push(proto::InsertedKeys { table, count, hash, first, last });
+                keys.push(proto::InsertedKeys { table, count, hash });
             }
         }
         keys.truncate(InsertedKeys::MAX_COUNT);
         Ok(keys)
+    }
+
+    /// The rowids in `rows` that the application may use as keys, by table.
+    pub(super) fn inserted_rowids<'a>(
+        &mut self,
+        connection: &mut Connection,
+        rows: &'a WrittenRows,
+    ) -> Result<Vec<(&'a str, &'a [i64])>> {
+        let mut found = Vec::new();
+        for (table, rowids) in &rows.inserted {
+            if self.table_keys(connection, table)?.is_some_and(|keys| keys.rowid == Rowid::Key) {
+                found.push((table.as_str(), rowids.as_slice()));
+            }
+        }
+        Ok(found)
     }
 
     /// Adds the `rows` of the write `record`, which has just run.
@@ -125,14 +126,15 @@ impl Dependencies {
         &mut self,
         connection: &mut Connection,
         record: &OutboxRecord,
-        shown: &ShownKeys,
+        shown: &[Rowids],
         mentions: &Mentions,
     ) -> Result<()> {
-        for proto::InsertedKeys { table, first, last, .. } in record.keys.iter().chain(&shown.0) {
-            if let Some((known, insert)) = self.rows_of(connection, table, record, mentions)?
-                && known.keys.rowid == Rowid::Key
-            {
-                known.add_rowids(*first..=*last, insert);
+        let as_added = record.rowids.iter().map(|rowids| (rowids, true));
+        let later = shown.iter().map(|rowids| (rowids, false));
+        for (rowids, is_checked) in as_added.chain(later) {
+            let table = &rowids.table;
+            if let Some((known, insert)) = self.rows_of(connection, table, record, mentions)? {
+                known.add_earlier(rowids.clone(), Insert { is_checked, ..insert });
             }
         }
         Ok(())
@@ -154,6 +156,7 @@ impl Dependencies {
             same_rowids: position.map_or(u64::MAX, InsertedKeys::rowids_bit),
             same_count: position.map_or(0, InsertedKeys::count_bit),
             is_direct: mentions.has_name(&name),
+            is_checked: true,
         };
         let new = |name: &String| InsertedRows::new(name, keys);
         Ok(Some((self.tables.entry(name).or_insert_with_key(new), insert)))
@@ -165,22 +168,30 @@ impl Dependencies {
     }
 
     /// What a write with these `mentions` requires, which has written `rows`.
-    pub(super) fn find(&self, mentions: &Mentions, rows: &WrittenRows) -> Vec<Requirement> {
+    pub(super) fn find(&self, mentions: &Mentions, rows: &WrittenRows) -> Required {
         let mut required = Required::default();
         for (table, rowids) in &rows.changed {
             if let Some(known) = self.tables.get(&table.to_ascii_lowercase()) {
-                known.find_changed(rowids, mentions, &mut |it| required.add(it));
+                known
+                    .find_changed(rowids, mentions, &mut |insert, keys| required.add(insert, keys));
             }
         }
         for known in self.tables.values() {
-            known.find_mentioned(mentions, &mut |it| required.add(it));
+            known.find_mentioned(mentions, &mut |insert, keys| required.add(insert, keys));
         }
-        required.0.into_iter().map(|(sequence, keys)| Requirement { sequence, keys }).collect()
+        required
     }
 }
 
 impl Required {
-    fn add(&mut self, requirement: Requirement) {
-        *self.0.entry(requirement.sequence).or_default() |= requirement.keys;
+    fn add(&mut self, insert: &Insert, keys: u64) {
+        *self.keys.entry(insert.write).or_default() |= keys;
+        if keys != 0 && !insert.is_checked {
+            self.unchecked = Some(insert.write);
+        }
+    }
+
+    pub(super) fn requirements(&self) -> Vec<Requirement> {
+        self.keys.iter().map(|(&sequence, &keys)| Requirement { sequence, keys }).collect()
     }
 }

@@ -12,13 +12,15 @@ use quorumlite_sqlite::{Connection, quote};
 
 use super::mentions::{Key, Mentions};
 use super::table_keys::{Rowid, TableKeys, query};
-use crate::proto::Requirement;
+use crate::proto::Rowids;
 
 pub(super) struct InsertedRows {
     /// In lower case.
     table: String,
     pub(super) keys: Arc<TableKeys>,
     by_rowid: BTreeMap<i64, Insert>,
+    /// The rowids that writes had before this view, oldest write first.
+    earlier: Vec<(Rowids, Insert)>,
     /// Under the last of their values.
     by_value: BTreeMap<Key, Vec<UniqueValues>>,
     /// The rows that `by_value` lacks so far. A replay for a read does not need that.
@@ -36,6 +38,8 @@ pub(super) struct Insert {
     pub(super) same_count: u64,
     /// The write names the table. Otherwise a trigger has inserted the row.
     pub(super) is_direct: bool,
+    /// The write had this rowid when it was added, so the cluster can check that it has it there.
+    pub(super) is_checked: bool,
 }
 
 /// The values of a unique index in one row.
@@ -46,13 +50,8 @@ struct UniqueValues {
     needs: u64,
 }
 
-type Found<'a> = &'a mut dyn FnMut(Requirement);
-
-impl Insert {
-    fn required(&self, keys: u64) -> Requirement {
-        Requirement { sequence: self.write, keys }
-    }
-}
+/// Takes a required insert, and the bits of what must not change about its keys.
+type Found<'a> = &'a mut dyn FnMut(&Insert, u64);
 
 impl InsertedRows {
     pub(super) fn new(table: &str, keys: Arc<TableKeys>) -> InsertedRows {
@@ -60,6 +59,7 @@ impl InsertedRows {
             table: table.to_owned(),
             keys,
             by_rowid: BTreeMap::new(),
+            earlier: Vec::new(),
             by_value: BTreeMap::new(),
             unindexed: Vec::new(),
             last: None,
@@ -68,15 +68,24 @@ impl InsertedRows {
 
     /// Adds the rows of a write with these `mentions`.
     pub(super) fn add(&mut self, rowids: &[i64], insert: Insert, mentions: &Arc<Mentions>) {
-        self.add_rowids(rowids.iter().copied(), insert);
+        self.by_rowid.extend(rowids.iter().map(|rowid| (*rowid, insert)));
         self.last = Some(insert);
         if !self.keys.unique.is_empty() {
             self.unindexed.push((rowids.to_vec(), insert, mentions.clone()));
         }
     }
 
-    pub(super) fn add_rowids(&mut self, rowids: impl Iterator<Item = i64>, insert: Insert) {
-        self.by_rowid.extend(rowids.map(|rowid| (rowid, insert)));
+    pub(super) fn add_earlier(&mut self, rowids: Rowids, insert: Insert) {
+        self.earlier.push((rowids, insert));
+    }
+
+    /// The latest write that has or had `rowid`. For the same write, `earlier` comes first, because
+    /// only that says whether the rowid is checked.
+    fn insert_of(&self, rowid: i64) -> Option<&Insert> {
+        let current = self.by_rowid.get(&rowid);
+        let earlier = self.earlier.iter().rfind(|(rowids, _)| rowids.contains(rowid));
+        let earlier = earlier.map(|(_, insert)| insert);
+        earlier.filter(|earlier| current.is_none_or(|it| it.write <= earlier.write)).or(current)
     }
 
     /// Reads the unique values of the rows that were added.
@@ -153,8 +162,8 @@ impl InsertedRows {
         let names_key = self.keys.rowid == Rowid::Key
             && self.keys.primary_key.iter().any(|column| mentions.has_name(column));
         let uses_rowid = names_key || mentions.names_rowid();
-        for insert in rowids.iter().filter_map(|rowid| self.by_rowid.get(rowid)) {
-            found(insert.required(if uses_rowid { insert.same_rowids } else { 0 }));
+        for insert in rowids.iter().filter_map(|rowid| self.insert_of(*rowid)) {
+            found(insert, if uses_rowid { insert.same_rowids } else { 0 });
         }
     }
 
@@ -171,7 +180,7 @@ impl InsertedRows {
         let candidates = mentions.values.keys().filter_map(|value| self.by_value.get(value));
         for UniqueValues { values, insert, needs } in candidates.flatten() {
             if counts(insert) && mentions.has_values(values) {
-                found(insert.required(*needs));
+                found(insert, *needs);
             }
         }
 
@@ -180,11 +189,11 @@ impl InsertedRows {
         if !is_column && !mentions.names_rowid() {
             return;
         }
-        let inserts = mentions.integers().filter_map(|integer| self.by_rowid.get(&integer));
+        let inserts = mentions.integers().filter_map(|integer| self.insert_of(integer));
         // If any of the rowids changes, the last one does.
         let last = self.last.iter().filter(|_| mentions.selects(&self.table, primary_key));
         for insert in inserts.filter(|insert| counts(insert)).chain(last) {
-            found(insert.required(insert.same_rowids));
+            found(insert, insert.same_rowids);
         }
     }
 

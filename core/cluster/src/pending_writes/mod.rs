@@ -18,6 +18,8 @@ mod check;
 mod dependencies;
 mod inserted_rows;
 mod mentions;
+mod rowids;
+mod shown_keys;
 mod store;
 mod table_keys;
 mod view;
@@ -38,7 +40,7 @@ use quorumlite_sqlite::{Origin, Pool};
 use tokio::sync::{OwnedMutexGuard, watch};
 
 use self::changes::Changes;
-use self::dependencies::ShownKeys;
+use self::shown_keys::ShownKeys;
 pub(crate) use self::store::Answered;
 use self::store::Store;
 use self::view::{Draft, View};
@@ -68,8 +70,7 @@ pub(crate) struct PendingWrites {
 struct State {
     store: Store,
     views: BTreeMap<String, View>,
-    /// By the ID of a pending write.
-    shown_keys: BTreeMap<u64, ShownKeys>,
+    shown_keys: ShownKeys,
 }
 
 /// The answer to a connection that asks for an overlay.
@@ -101,12 +102,13 @@ impl PendingWrites {
         let source = files.clone();
         self.with_state(move |this, state| {
             Overlay::remove_all(this.pool.mount().dir());
-            state.store = Store::open(source, |record| {
+            state.store = Store::open(source.clone(), |record| {
                 if let Some(decided) = &this.decided {
                     decided.track(&record.database, record.position.unwrap_or_default());
                     this.changes.send_modify(|all| all.add(&record.database, &record.tables, 0));
                 }
             })?;
+            state.shown_keys = ShownKeys::open(source, |id| state.store.is_pending(id))?;
             let version = this.announce(state);
             this.changes.send_modify(|changes| changes.start_at(version));
             Ok(())
@@ -240,9 +242,9 @@ impl PendingWrites {
         let Some(decided) = self.decided.as_ref().filter(|_| draft.is_new) else { return Ok(()) };
         for id in state.store.pending_of(database) {
             let record = state.store.read(id, WriteState::Pending)?;
-            draft.replay(&record, decided, state.shown_keys.entry(id).or_default())?;
+            draft.replay(&record, decided, &mut state.shown_keys)?;
         }
-        Ok(())
+        state.shown_keys.save()
     }
 
     /// Replaces or removes the view of `database`.
@@ -278,7 +280,7 @@ impl PendingWrites {
         self.with_state(move |this, state| {
             let mut databases = BTreeSet::new();
             let rejected = state.store.settle(&answered, |id, database| {
-                state.shown_keys.remove(&id);
+                state.shown_keys.forget(id);
                 if let Some(decided) = &this.decided {
                     decided.forget(id);
                     databases.insert(database.to_owned());

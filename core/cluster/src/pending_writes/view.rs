@@ -19,11 +19,12 @@ use quorumlite_sqlite::{
     has_keyword, inserted_table,
 };
 
-use super::dependencies::{Dependencies, ShownKeys};
+use super::dependencies::Dependencies;
 use super::mentions::Mentions;
+use super::shown_keys::ShownKeys;
 use super::table_keys::Rowid;
 use crate::codec;
-use crate::proto::OutboxRecord;
+use crate::proto::{OutboxRecord, Rowids};
 use crate::replica::decided_writes::{DecidedWrites, Outcome};
 
 /// How long a write may run again. The leader allows as much.
@@ -122,9 +123,10 @@ impl Draft {
             }
             None => match self.run(record, &statements, REPLAY_TIME)? {
                 (Ran { result: Ok(_), changed_keys }, rows) => {
-                    if changed_keys != 0 {
-                        let dependencies = &mut self.writes.dependencies;
-                        shown.add(dependencies.inserted_keys(&mut self.connection, &rows)?);
+                    let dependencies = &mut self.writes.dependencies;
+                    let inserted = dependencies.inserted_rowids(&mut self.connection, &rows)?;
+                    for (table, rowids) in inserted {
+                        shown.add(record, table, rowids);
                     }
                     self.commit_rows(record, &mentions, &rows)?;
                     Outcome::Applied { changed_keys }
@@ -135,8 +137,9 @@ impl Draft {
         if outcome != Outcome::AS_ADDED {
             self.writes.outcomes.insert(record.id(), outcome);
         }
+        let shown = shown.of(record.id());
         // A copy of the database does not say with which keys it has a write.
-        if outcome != Outcome::AS_ADDED || decided.is_some() {
+        if outcome != Outcome::AS_ADDED || decided.is_some() || !shown.is_empty() {
             let dependencies = &mut self.writes.dependencies;
             dependencies.add_earlier_keys(&mut self.connection, record, shown, &mentions)?;
         }
@@ -159,12 +162,15 @@ impl Draft {
             Ok(results) => results,
             Err(error) => return Ok(Err(error)),
         };
-        record.requires = self.writes.dependencies.find(&mentions, &rows);
-        if let Some(id) = self.unmet_requirement(record) {
+        let required = self.writes.dependencies.find(&mentions, &rows);
+        record.requires = required.requirements();
+        if let Some(id) = required.unchecked.or_else(|| self.unmet_requirement(record)) {
             self.roll_back()?;
             return Ok(Err(failed_dependency(id)));
         }
         record.keys = self.writes.dependencies.inserted_keys(&mut self.connection, &rows)?;
+        let inserted = self.writes.dependencies.inserted_rowids(&mut self.connection, &rows)?;
+        record.rowids = inserted.into_iter().map(|(table, ids)| Rowids::of(table, ids)).collect();
         if !record.changes_schema() {
             record.tables = self.tables_of(&statements, &rows);
         }
