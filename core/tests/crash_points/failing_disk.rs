@@ -16,18 +16,47 @@ use crate::support::eventually;
 use crate::support::files::MAIN;
 use crate::{number, seed, temporary};
 
-/// Runs until a call fails. Returns the error and whether the node stopped.
-async fn script(dir: &Path, watch: &Watch) -> Result<(), Error> {
+/// Runs until a call fails through `fault`, and returns its error.
+async fn script(dir: &Path, watch: &Watch, fault: Option<Fault>) -> Result<(), Error> {
     let mut ledger = Ledger::after(watch, 0);
+    let node = open(dir, watch).await?;
+    let result = writes(&node, &mut ledger, watch).await;
+    check_and_close(node, watch, fault, result).await?;
+    let node = open(dir, watch).await?;
+    let result = async {
+        ledger.small(&node, 2).await?;
+        wait_for_sync(&node, watch, 0).await;
+        ledger.small(&node, 2).await
+    };
+    let result = result.await;
+    check_and_close(node, watch, fault, result).await
+}
+
+async fn open(dir: &Path, watch: &Watch) -> Result<Node, Error> {
     watch.doing(OPENING);
     let node = Node::open(ledger::config(dir)).await?;
     watch.doing(RUNNING);
-    let result = writes(&node, &mut ledger, watch).await;
+    Ok(node)
+}
+
+/// Checks that `node` has stopped if it had to, after writes that ended with `result`. Returns the
+/// first error that it has reported.
+async fn check_and_close(
+    node: Node,
+    watch: &Watch,
+    fault: Option<Fault>,
+    mut result: Result<(), Error>,
+) -> Result<(), Error> {
+    watch.doing(CLOSING);
+    // Timers flush the system database and purge the log, which can fail after the last write.
+    let must_report = fault.zip(watch.failed()).is_some_and(|(fault, (doing, path))| {
+        doing == RUNNING && !may_be_silent(fault, doing, &path)
+    });
+    let has_write_failed =
+        result.as_ref().is_err_and(|e| e.code().as_str() != "SQLITE_CONSTRAINT_PRIMARYKEY");
     if !watch.is_broken() {
         assert_ne!(node.status()?.state, "stopped", "{result:?}");
-    } else if let Err(e) = &result
-        && e.code().as_str() != "SQLITE_CONSTRAINT_PRIMARYKEY"
-    {
+    } else if must_report || has_write_failed {
         eventually("the node stops after a failure", || async {
             (node.status().expect("a status").state == "stopped").then_some(())
         })
@@ -36,20 +65,8 @@ async fn script(dir: &Path, watch: &Watch) -> Result<(), Error> {
         let again = node.execute("INSERT INTO total VALUES (0, 0)", ()).await;
         let again = again.expect_err("a stopped node writes nothing");
         assert!(!again.retryable(), "{again:?}");
+        result = result.and(Err(again));
     }
-    watch.doing(CLOSING);
-    node.close().await?;
-    result?;
-    watch.doing(OPENING);
-    let node = Node::open(ledger::config(dir)).await?;
-    watch.doing(RUNNING);
-    let result = async {
-        ledger.small(&node, 2).await?;
-        wait_for_sync(&node, watch, 0).await;
-        ledger.small(&node, 2).await
-    };
-    let result = result.await;
-    watch.doing(CLOSING);
     node.close().await?;
     result
 }
@@ -98,16 +115,7 @@ async fn writes(node: &Node, ledger: &mut Ledger<'_>, watch: &Watch) -> Result<(
 async fn wait_for_sync(node: &Node, watch: &Watch, index: u64) {
     eventually("a sync, or something has failed", || async {
         let status = node.status().expect("a status");
-        let done = match watch.failed() {
-            // The thread of the flush needs a moment to record its failure. See `may_be_silent` for
-            // those that stop nothing.
-            Some((RUNNING, path)) if path.parent() == Some(Path::new("state")) => {
-                status.state == "stopped" || !watch.is_broken()
-            }
-            Some(_) => true,
-            None => status.durable_index > index,
-        };
-        done.then_some(())
+        (status.durable_index > index || watch.injected() > 0).then_some(())
     })
     .await;
 }
@@ -135,7 +143,7 @@ async fn fail_at_each(name: &str, seed: u64, numbers: Vec<usize>, fault: fn(usiz
         let dir = temporary();
         let watch = Watch::failing(dir.path(), Some(fault(n)));
         let result = tokio::select! {
-            result = script(dir.path(), &watch) => result,
+            result = script(dir.path(), &watch, Some(fault(n))) => result,
             result = free_space_later(&watch) => result,
         };
         hit += usize::from(watch.injected() > 0);
@@ -190,7 +198,7 @@ async fn fail_at_each(name: &str, seed: u64, numbers: Vec<usize>, fault: fn(usiz
 async fn counts() -> (usize, usize) {
     let dir = temporary();
     let watch = Watch::new(dir.path());
-    script(dir.path(), &watch).await.expect("a healthy disk");
+    script(dir.path(), &watch, None).await.expect("a healthy disk");
     watch.counts()
 }
 

@@ -3,6 +3,8 @@
 //! QUORUMLITE_LEAK_OPENS and QUORUMLITE_LEAK_CALLS say how often (200 and 10,000 unless set).
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 
+use std::time::Duration;
+
 use quorumlite::{Config, Node, TransactionMode, TransactionOptions, params};
 
 use crate::support::eventually_sync;
@@ -74,12 +76,24 @@ impl LeakCheck {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn memory_and_descriptors_do_not_leak() {
-    if ran_in_subprocess("leaks::memory_and_descriptors_do_not_leak") {
+/// Runs the test `name` in a process of its own, whose idle threads exit at once. Tokio's pool would
+/// keep the threads of its busiest moment, and on a busy machine that looks like a leak.
+fn run_alone(name: &str, test: impl Future<Output = ()>) {
+    if ran_in_subprocess(name) {
         return;
     }
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.enable_all().thread_keep_alive(Duration::from_millis(1));
+    runtime.build().expect("a runtime").block_on(test);
+}
+
+#[test]
+#[ignore = "slow"]
+fn memory_and_descriptors_do_not_leak() {
+    run_alone("leaks::memory_and_descriptors_do_not_leak", open_close_and_call());
+}
+
+async fn open_close_and_call() {
     let dir = tempfile::tempdir().expect("a directory");
     // Switch directories periodically, or a growing log would increase memory use.
     let config = |i: usize| Config::new(dir.path().join(format!("n{}", i / 100)));
@@ -156,13 +170,14 @@ async fn a_closed_node_holds_no_file_while_its_handles_live() {
 
 /// Their callers are aborted during or between statements. They must not leak memory or block
 /// checkpoints or writes.
-#[tokio::test(flavor = "multi_thread")]
+#[test]
 #[ignore = "slow"]
-async fn abandoned_transactions_leave_nothing_behind() {
+fn abandoned_transactions_leave_nothing_behind() {
+    run_alone("leaks::abandoned_transactions_leave_nothing_behind", abandon_transactions());
+}
+
+async fn abandon_transactions() {
     const CONCURRENCY: usize = 20;
-    if ran_in_subprocess("leaks::abandoned_transactions_leave_nothing_behind") {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a directory");
     let config = Config::new(dir.path()).max_log_bytes(2 * 1024 * 1024);
     let node = Node::open(config).await.expect("a node opens");
