@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import HANG, RunPython, check
+from conftest import HANG, RunPython, check, until
 from quorumlite import aio
 
 
@@ -19,7 +19,7 @@ def test_status_reports_queued_and_running_work(node: quorumlite.Node) -> None:
     assert status.version == quorumlite.__version__
     assert status.sqlite_version.startswith("3.")
     assert status.cluster_feature_version == status.feature_version > 0
-    assert (status.waiting_proposals, status.waiting_entries) == (0, 0)
+    until(lambda: (node.status().waiting_proposals, node.status().waiting_entries) == (0, 0))
     (member,) = status.members
     assert (member.round_trip_us, member.clock_offset_us, member.snapshot) == (None, None, None)
 

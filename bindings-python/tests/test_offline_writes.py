@@ -326,6 +326,28 @@ def test_a_key_that_a_query_has_shown_between_two_commits_is_protected(
     assert [tuple(row) for row in changed] == [(4, "independent"), (39, "mine")]
 
 
+def test_every_key_is_protected_if_the_file_of_shown_keys_is_damaged(fleet: Fleet) -> None:
+    with contextlib.ExitStack() as stack:
+        phone = stack.enter_context(fleet.device(offline_writes=True))
+        with stalled_outbox(fleet, phone, "INSERT INTO t(v) VALUES ('mine')"):
+            for key in 2, 3:
+                fleet.server.execute(ADD_ITEM, ["theirs"])
+                wait_for_key(phone, key)
+            phone.close()
+            file = fleet.dir / "device" / "quorumlite.outbox" / "shown"
+            file.write_bytes(file.read_bytes()[:-1])
+            # The first start replaces the file, and the second must not forget the damage.
+            for _ in range(2):
+                phone.close()
+                phone = stack.enter_context(fleet.device(offline_writes=True))
+                assert_key_is_refused(phone, 2)
+            phone.execute(ADD_ITEM, ["appended"])
+        assert synchronize(phone) == {}
+        phone.execute("UPDATE t SET v = 'changed' WHERE id = 3")
+        assert synchronize(phone) == {}
+    assert column(fleet.server, "SELECT v FROM t") == ["theirs", "theirs", "changed", "appended"]
+
+
 def test_a_shown_key_is_protected_after_the_row_has_its_first_key_again(fleet: Fleet) -> None:
     write = "INSERT INTO t(v) VALUES ('mine')"
     with fleet.device(offline_writes=True) as phone, stalled_outbox(fleet, phone, write):

@@ -98,7 +98,9 @@ fn values_round_trip_and_a_dropped_write_completes() {
     wait_until(|| count(&node) == single("count(*)", Value::Integer { value: 1 }));
 
     let status = node.status().expect("it is open");
-    assert_eq!((status.not_serving, status.waiting_entries), (None, 0));
+    assert_eq!(status.not_serving, None);
+    // An entry counts as applied only after the files have it, so a read can see its row first.
+    wait_until(|| node.status().expect("it is open").waiting_entries == 0);
     let written = format!("quorumlite_writes_total{{node=\"{}\"}} 2\n", status.node_id);
     // The dropped call updates the metric on completion, possibly after the read saw its row.
     wait_until(|| node.metrics_text().expect("it is open").contains(&written));

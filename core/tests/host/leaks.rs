@@ -76,8 +76,8 @@ impl LeakCheck {
     }
 }
 
-/// Runs the test `name` in a process of its own, whose idle threads exit at once. Tokio's pool would
-/// keep the threads of its busiest moment, and on a busy machine that looks like a leak.
+/// Runs the test `name` in a process of its own, whose idle threads exit at once. Tokio's pool
+/// would keep the threads of its busiest moment, and on a busy machine that looks like a leak.
 fn run_alone(name: &str, test: impl Future<Output = ()>) {
     if ran_in_subprocess(name) {
         return;

@@ -108,7 +108,7 @@ impl PendingWrites {
                     this.changes.send_modify(|all| all.add(&record.database, &record.tables, 0));
                 }
             })?;
-            state.shown_keys = ShownKeys::open(source, |id| state.store.is_pending(id))?;
+            state.shown_keys = ShownKeys::open(source, &state.store)?;
             let version = this.announce(state);
             this.changes.send_modify(|changes| changes.start_at(version));
             Ok(())

@@ -9,6 +9,12 @@ impl Rowids {
         set
     }
 
+    /// Every rowid that `table` can have.
+    pub(super) fn all(table: &str) -> Rowids {
+        let ranges = vec![RowidRange { first: i64::MIN, last: i64::MAX }];
+        Rowids { table: table.to_owned(), ranges }
+    }
+
     pub(super) fn contains(&self, rowid: i64) -> bool {
         let position = self.ranges.partition_point(|range| range.last < rowid);
         self.ranges.get(position).is_some_and(|range| range.first <= rowid)

@@ -3,13 +3,17 @@
 //!
 //! A commit can give a pending insert another rowid, and the next commit a third. The application
 //! may have read any of them, and may use it after a restart. So they are stored before a view that
-//! has them is published, and kept for as long as the write is pending.
+//! has them is published, and kept for as long as the write is pending. If their file is damaged,
+//! every rowid counts as shown.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorumlite_base::error::Result;
 
-use crate::directory::outbox_files::OutboxFiles;
+use super::mentions::Mentions;
+use super::store::Store;
+use crate::codec;
+use crate::directory::outbox_files::{OutboxFiles, WriteState};
 use crate::proto::{self, OutboxRecord, Rowids, ShownWrite};
 
 const FILE: &str = "shown";
@@ -24,12 +28,36 @@ pub(super) struct ShownKeys {
 }
 
 impl ShownKeys {
-    /// The file may also list writes that have been removed since it was saved.
-    pub(super) fn open(files: OutboxFiles, is_pending: impl Fn(u64) -> bool) -> Result<ShownKeys> {
-        let stored: proto::ShownKeys = files.load(FILE)?.unwrap_or_default();
-        let pending = stored.writes.into_iter().filter(|write| is_pending(write.sequence));
+    /// Loads the keys of the writes that are pending in `store`.
+    pub(super) fn open(files: OutboxFiles, store: &Store) -> Result<ShownKeys> {
+        let stored = match files.load::<proto::ShownKeys>(FILE)? {
+            Some(stored) => stored.writes,
+            None if files.exists(FILE)? => return ShownKeys::after_damage(files, store),
+            None => Vec::new(),
+        };
+        // The file may also list writes that have been removed since it was saved.
+        let pending = stored.into_iter().filter(|write| store.is_pending(write.sequence));
         let writes = pending.map(|write| (write.sequence, write.rowids)).collect();
         Ok(ShownKeys { files, writes, is_unsaved: false })
+    }
+
+    /// Assumes that each pending write has shown every rowid of the tables that it may change.
+    fn after_damage(files: OutboxFiles, store: &Store) -> Result<ShownKeys> {
+        let mut writes = BTreeMap::new();
+        for record in store.list(WriteState::Pending)? {
+            let statements = codec::statements_from_proto(record.statements.clone())?;
+            let mut tables: BTreeSet<_> = Mentions::of(&statements).inserted_tables;
+            tables.extend(record.tables.iter().cloned());
+            tables.extend(record.rowids.iter().map(|rowids| rowids.table.clone()));
+            writes.insert(record.id(), tables.iter().map(|table| Rowids::all(table)).collect());
+        }
+        if !writes.is_empty() {
+            tracing::warn!(
+                "the outbox's list of keys is damaged: until the pending writes are sent, a new \
+                 write that may use a key of their tables fails with OUTBOX_DEPENDENCY"
+            );
+        }
+        Ok(ShownKeys { files, writes, is_unsaved: true })
     }
 
     /// Notes that `record` has inserted `rowids` into `table` in a new view.
