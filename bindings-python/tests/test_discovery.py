@@ -159,6 +159,13 @@ def test_the_machines_behind_a_name_form_one_cluster(site: Site, publish: Any, r
     assert not any(" is ready" in site.output(f"n{number}") for number in (1, 2, 3))
 
 
+def test_run_says_what_it_is_waiting_for(site: Site, publish: Any) -> None:
+    publish({"db.test": [1, 2]})
+    command = ("run", "--database", "app.db", "--", "true")
+    site.start(1, command=command, peers=f"db.test:{site.port}", bootstrap_expect=3)
+    site.wait_for(1, "bootstrap_expect is 3, but peers resolves to")
+
+
 def test_a_machine_does_not_change_over_to_another_set(site: Site, publish: Any) -> None:
     """The others of its first set may be forming a cluster that counts on it."""
 

@@ -115,7 +115,6 @@ impl Lines {
 async fn report_events(node: &Node, lines: &Lines, json: bool) -> Result<(), Failure> {
     let events: EventStream = node.events()?;
     let status = node.status()?;
-    let address = status.address.as_deref().unwrap_or("no address: it is standalone");
     let ready = if json {
         json!({
             "kind": "ready",
@@ -126,7 +125,11 @@ async fn report_events(node: &Node, lines: &Lines, json: bool) -> Result<(), Fai
         .to_string()
     } else {
         let http = status.http_url.as_ref().map(|url| format!("; it serves {url}"));
-        format!("{} is ready at {address}{}", status.node_id, http.unwrap_or_default())
+        let place = match &status.address {
+            Some(address) => format!("at {address}"),
+            None => "as a standalone node".to_owned(),
+        };
+        format!("{} is ready {place}{}", status.node_id, http.unwrap_or_default())
     };
     lines.report(ready);
     while let Some(event) = events.next().await {

@@ -19,7 +19,8 @@ use crate::config::Config;
 use crate::directory::outbox_files::OutboxFiles;
 use crate::directory::sign_out::other_token_name;
 use crate::directory::{
-    DIAL_OUT_MARKER, DataDirectory, REJOIN_MARKER, STAGING_DIR, StoredIdentity, hex,
+    DIAL_OUT_MARKER, DataDirectory, REJOIN_MARKER, STAGING_DIR, SUPERSEDED_MARKER, StoredIdentity,
+    hex,
 };
 use quorumlite_base::random::{random_id, random_node_id};
 use quorumlite_consensus::{Addresses, DirectoryId};
@@ -304,8 +305,8 @@ fn other_cluster(mine: &ClusterId, theirs: &ClusterId) -> Error {
         ErrorCode::ForbiddenCluster,
         format!(
             "the nodes belong to different clusters, {} and {}; check the addresses in join, or \
-             save the writes of the node that should move with `quorumlite backup DIR FILE`, and \
-             then move its data directory away",
+             stop the node that should move, and move its data directory away, and its database \
+             files too. SQLite can still read its writes from those files",
             hex(mine),
             hex(theirs)
         ),
@@ -402,6 +403,24 @@ pub fn wrong_node_id(dir: &Path, actual: &str, wanted: &str) -> Error {
     ))
 }
 
+fn is_superseded(dir: &Path, stored: &StoredIdentity) -> bool {
+    let marked = std::fs::read_to_string(dir.join(SUPERSEDED_MARKER));
+    marked.is_ok_and(|marked| Some(marked) == stored.cluster_id.as_ref().map(hex))
+}
+
+/// The error for opening `dir`, whose node was the only voter until a learner was recovered.
+pub(crate) fn superseded(dir: &Path) -> Error {
+    let message = format!(
+        "a learner of this cluster now belongs to another, probably because recover_lost_quorum \
+         has made it this node's successor. Each may have writes that the other lacks. To join \
+         the successor, move this node's data directory and its database files away, and keep \
+         them: SQLite can read its writes from those files. If it is no successor, stop it, \
+         delete {}, start this node, and remove that member",
+        dir.join(SUPERSEDED_MARKER).display()
+    );
+    Error::new(ErrorCode::ForbiddenCluster, message)
+}
+
 pub(crate) fn load_identity(
     config: &Config,
     directory: &Arc<DataDirectory>,
@@ -435,6 +454,9 @@ pub(crate) fn load_identity(
                     directory.path().display()
                 ),
             ));
+        }
+        (Some(stored), _) if is_superseded(directory.path(), &stored) => {
+            return Err(superseded(directory.path()));
         }
         (Some(stored), _) => stored,
         (None, wanted) => {

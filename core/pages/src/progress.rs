@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 
-/// The `tracing` target of these messages, whose level is `info`. The command-line tool prints them.
+/// The `tracing` target of these messages, whose level is `info`, and of the warning that says what
+/// a starting node is waiting for. The command-line tool prints them.
 pub const PROGRESS_TARGET: &str = "quorumlite::progress";
 /// A copy that takes less than this logs nothing.
 const INTERVAL: Duration = Duration::from_secs(3);

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorumlite::{
-    CheckReport, Config, Consistency, ErrorKind, Node, Severity, check, params, recover_lost_quorum,
+    CheckReport, Config, Consistency, ErrorKind, Node, Role, Severity, check, params,
+    recover_lost_quorum,
 };
 use quorumlite_pages::Places;
 
@@ -321,6 +322,61 @@ async fn a_cluster_that_lost_its_majority_is_recovered_from_the_third() {
         node.close().await.unwrap();
     }
     assert!(check(third.dir()).unwrap().ok);
+}
+
+/// The only voter needs nobody's vote, so it would accept writes beside its successor.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_voter_does_not_restart_beside_its_recovered_learner() {
+    let dir = tempfile::tempdir().unwrap();
+    let (voter_address, learner_address) = (free_address(), free_address());
+    let voter = member(dir.path(), "n1", &voter_address, &[]);
+    let learner = member(dir.path(), "n2", &learner_address, &[&voter_address]).role(Role::Learner);
+    let nodes = [Node::open(voter.clone()).await.unwrap(), Node::open(learner).await.unwrap()];
+    nodes[0].execute("CREATE TABLE t(x)", ()).await.unwrap();
+    equal_content(&nodes.iter().collect::<Vec<_>>()).await;
+    for node in &nodes {
+        node.close().await.unwrap();
+    }
+
+    let promoted = member(dir.path(), "n2", &learner_address, &[]);
+    recover_lost_quorum(promoted.dir()).unwrap();
+    let successor = Node::open(promoted.clone()).await.unwrap();
+    let refused = Node::open(voter.clone()).await.unwrap_err();
+    assert_eq!(refused.code().as_str(), "FORBIDDEN_CLUSTER", "{refused:?}");
+    assert!(refused.message().contains(&learner_address), "{refused}");
+    successor.execute("INSERT INTO t VALUES ('successor')", ()).await.unwrap();
+
+    // A supervisor keeps trying, also while the successor restarts.
+    successor.close().await.unwrap();
+    let refused = Node::open(voter.clone()).await.unwrap_err();
+    assert_eq!(refused.code().as_str(), "FORBIDDEN_CLUSTER", "{refused:?}");
+
+    // The error also says how to keep the old cluster.
+    assert!(refused.message().contains("quorumlite.superseded"), "{refused}");
+    fs::remove_file(voter.dir().join("quorumlite.superseded")).unwrap();
+    let node = Node::open(voter.clone()).await.unwrap();
+    node.remove_member("n2", false, None).await.unwrap();
+    node.close().await.unwrap();
+    let successor = Node::open(promoted).await.unwrap();
+    Node::open(voter).await.unwrap().close().await.unwrap();
+    successor.close().await.unwrap();
+}
+
+/// Advice to start a first node would replace the data with an empty cluster.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_joins_a_cluster_without_a_majority_is_told_so() {
+    let cluster = Cluster::start().await;
+    for node in &cluster.nodes[1..] {
+        node.close().await.unwrap();
+    }
+    let emptied = member(&cluster.dir.path().join("empty"), "n2", &free_address(), &[])
+        .join([cluster.addresses[0].clone()])
+        .timeout(Duration::from_secs(5))
+        .start_timeout(Duration::from_secs(5));
+    let refused = Node::open(emptied).await.unwrap_err();
+    assert_eq!(refused.code().as_str(), "JOIN_FAILED", "{refused:?}");
+    assert!(refused.message().contains("needs a majority"), "{refused}");
+    cluster.nodes[0].close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -208,8 +208,8 @@ fn same_cluster(ours: Option<ClusterId>, peer: &Peer) -> Result<()> {
             ErrorCode::ForbiddenCluster,
             format!(
                 "node {:?} belongs to another cluster ({} here, {} there); check the addresses in \
-                 join, or save that node's writes with `quorumlite backup DIR FILE`, and start it \
-                 with an empty directory to move it to this cluster",
+                 join. To move that node to this cluster, stop it, and move its data directory away, \
+                 and its database files too. SQLite can still read its writes from those files",
                 peer.node_id,
                 hex(&ours),
                 hex(&theirs)

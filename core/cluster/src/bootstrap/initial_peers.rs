@@ -20,6 +20,7 @@ use quorumlite_base::backoff::Backoff;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::role::Role;
+use quorumlite_pages::PROGRESS_TARGET;
 use quorumlite_transport::Local;
 use sha2::{Digest, Sha256};
 
@@ -106,7 +107,7 @@ impl Bootstrap {
             }
             // The error has only the last reason, which may be that a peer has given up first.
             if env::now() >= warn_at && missing != reported {
-                tracing::warn!("waiting for the peers: {missing}");
+                tracing::warn!(target: PROGRESS_TARGET, "waiting for the peers: {missing}");
                 reported = missing;
             }
             env::sleep(pause).await;

@@ -311,7 +311,8 @@ impl Bootstrap {
 
 /// Whether a member has received a request to join, and has not completed it.
 fn is_unanswered_join(error: &Error) -> bool {
-    error.effect() == Effect::Unknown || error.code() == ErrorCode::NoLeader
+    error.effect() == Effect::Unknown
+        || matches!(error.code(), ErrorCode::NoLeader | ErrorCode::Timeout | ErrorCode::PeerTimeout)
 }
 
 /// Whether asking the same node again would fail in the same way.

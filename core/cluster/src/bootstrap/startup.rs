@@ -210,8 +210,13 @@ impl Bootstrap {
         &self,
         wanted: &JoinOptions,
         is_takeover: bool,
-        deadline: Instant,
+        mut deadline: Instant,
     ) -> Result<()> {
+        if self.is_only_voter() && !is_takeover {
+            self.refuse_if_superseded().await?;
+            // A learner that does not answer must not use up the time for the rest.
+            deadline = deadline.max(env::now() + GRACE);
+        }
         if !self.is_member_as(wanted) {
             self.refuse_if_running_elsewhere(wanted).await?;
             self.replica.identity.set_address(self.replica.address.clone());

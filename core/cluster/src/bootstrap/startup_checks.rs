@@ -2,7 +2,9 @@
 
 use std::time::Instant;
 
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use quorumlite_base::env;
 use quorumlite_base::error::{ErrorCode, ErrorKind, Result};
 use quorumlite_base::role::Role;
@@ -11,6 +13,8 @@ use quorumlite_transport::{CallError, Local};
 
 use super::context::{Bootstrap, JoinOptions};
 use super::discovery::HELLO_TIMEOUT;
+use crate::directory::SUPERSEDED_MARKER;
+use crate::identity::superseded;
 use crate::membership::service::belongs_to;
 
 impl Bootstrap {
@@ -77,6 +81,32 @@ impl Bootstrap {
             }
             None => Ok(()),
         }
+    }
+
+    /// Refuses to restart the only voter, now and in future, if one of its learners has been
+    /// recovered into a new cluster. The voter elects itself, so both would accept writes. Learners
+    /// that do not answer are ignored.
+    ///
+    /// # Errors
+    /// `Forbidden` (`FORBIDDEN_CLUSTER`).
+    pub(crate) async fn refuse_if_superseded(&self) -> Result<()> {
+        let ask = |learner: MemberEntry| async move {
+            let address = self.consensus.membership.address_of(&learner);
+            let name = Some(learner.node_id.as_str());
+            let hello = self.replica.client.hello_to(&address, name, HELLO_TIMEOUT).await;
+            (address, hello)
+        };
+        let mut answers: FuturesUnordered<_> =
+            self.consensus.membership.others().map(ask).collect();
+        while let Some((address, hello)) = answers.next().await {
+            if hello.is_err_and(|e| e.error().code() == ErrorCode::ForbiddenCluster) {
+                let identity = &self.replica.identity;
+                identity.save_file(SUPERSEDED_MARKER, &identity.cluster_hex(), true)?;
+                let error = superseded(&identity.path()?);
+                return Err(error.context(format!("the learner at {address} has left")));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses a copy of a member's directory at another address, while the member itself runs:

@@ -31,6 +31,9 @@ pub(crate) const REJOIN_MARKER: &str = "quorumlite.rejoining";
 /// Shows that damaged files are only a dial-out replica's, which the log can no longer tell.
 /// It contains `token` if the replica has one.
 pub(crate) const DIAL_OUT_MARKER: &str = "quorumlite.dial-out";
+/// Contains the ID of a cluster whose only voter must not start, because a learner has been
+/// recovered in its place. It has no effect once this directory has another cluster ID.
+pub(crate) const SUPERSEDED_MARKER: &str = "quorumlite.superseded";
 
 const IDENTITY_FILE: &str = "node";
 const FORMAT: &str = "quorumlite 2";
