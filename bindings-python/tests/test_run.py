@@ -301,8 +301,9 @@ def test_a_forgotten_join_is_reported(alone: Machine, machines: list[Machine]) -
     other.variables["QUORUMLITE_JOIN"] = alone.address
     other.start(WRITER)
     assert other.process.wait(HANG) != 0
-    assert "quorumlite backup" in other.output()
-    other.tool("backup", "copy.db")
+    assert "SQLite can still read its writes" in other.output()
+    with closing(sqlite3.connect(other.folder / "app.db")) as db:
+        assert db.execute("SELECT count(*) FROM event").fetchone()[0] > 0
 
 
 def test_a_second_run_runs_once_but_another_holder_is_no_supervisor(alone: Machine) -> None:
