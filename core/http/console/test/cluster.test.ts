@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
-import { cluster, scenario } from "./harness";
-import { SCREENSHOTS, type Tab } from "./tab";
+import { cluster, scenario } from "./harness.ts";
+import { SCREENSHOTS, type Tab } from "./tab.ts";
 
 async function act(tab: Tab, verb: string, id: string) {
   await tab.button(verb, tab.row(id)).click();

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import { ADD_100_000_READINGS, HTML, READINGS } from "./data";
-import { cluster, scenario } from "./harness";
+import { ADD_100_000_READINGS, HTML, READINGS } from "./data.ts";
+import { cluster, scenario } from "./harness.ts";
 
 scenario("browses, sorts and filters", "admin", async (tab) => {
   await tab.open("data");

@@ -3,9 +3,9 @@ import { execSync } from "node:child_process";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { chromium, type Browser } from "playwright-core";
-import { Cluster, PASSWORD, type User } from "./cluster";
-import { SHOP } from "./data";
-import { SCREENSHOTS, SIZES, Tab } from "./tab";
+import { Cluster, PASSWORD, type User } from "./cluster.ts";
+import { SHOP } from "./data.ts";
+import { SCREENSHOTS, SIZES, Tab } from "./tab.ts";
 
 /** Each test file has its own cluster. */
 export const cluster = new Cluster();

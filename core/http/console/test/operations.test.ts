@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { HTML } from "./data";
-import { cluster, scenario } from "./harness";
+import { HTML } from "./data.ts";
+import { cluster, scenario } from "./harness.ts";
 
 scenario("tails a feed without acknowledging it", "admin", async (tab) => {
   await tab.open("changes");

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { cluster, scenario } from "./harness";
+import { cluster, scenario } from "./harness.ts";
 
 scenario("gives a result for each statement, and keeps a history", "admin", async (tab) => {
   await tab.open("query");

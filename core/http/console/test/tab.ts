@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import axe from "axe-core";
 import type { Locator, Page } from "playwright-core";
-import { TARGET } from "./cluster";
+import { TARGET } from "./cluster.ts";
 
 export const SCREENSHOTS = join(TARGET, "console-screenshots");
 export const SIZES = { phone: { width: 375, height: 740 }, desktop: { width: 1360, height: 860 } };
@@ -12,11 +12,12 @@ export const SIZES = { phone: { width: 375, height: 740 }, desktop: { width: 136
 export class Tab {
   /** Uncaught errors, policy violations, refused or foreign requests, and the findings of `review`. */
   readonly problems: string[] = [];
+  readonly page: Page;
+  private readonly origin: string;
 
-  constructor(
-    readonly page: Page,
-    private readonly origin: string,
-  ) {
+  constructor(page: Page, origin: string) {
+    this.page = page;
+    this.origin = origin;
     page.on("pageerror", (error) => this.problems.push(error.stack ?? error.message));
     page.on("console", (message) => {
       if (/Content.Security.Policy|Trusted/.test(message.text()))

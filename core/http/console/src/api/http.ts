@@ -30,12 +30,13 @@ export function url(path: string) {
 }
 
 export class ApiError extends Error {
-  constructor(
-    message: string,
-    readonly code?: string | null,
-    readonly status?: number,
-  ) {
+  readonly code?: string | null;
+  readonly status?: number;
+
+  constructor(message: string, code?: string | null, status?: number) {
     super(message);
+    this.code = code;
+    this.status = status;
   }
 }
 
