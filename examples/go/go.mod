@@ -1,5 +1,5 @@
 module example/visits
 
-go 1.22
+go 1.27
 
-require github.com/mattn/go-sqlite3 v1.14.55
+require github.com/mattn/go-sqlite3 v1.14.58

@@ -1,5 +1,5 @@
 module rqlite-clients
 
-go 1.23
+go 1.27
 
 require github.com/rqlite/gorqlite v0.0.0-20261020015727-7224ce2bd419
