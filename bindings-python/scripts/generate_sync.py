@@ -3,8 +3,6 @@
 Run it with a Python that has ruff. ``--check`` writes nothing and fails if a file is out of date.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess
@@ -70,8 +68,7 @@ def main() -> None:
         code = generate(source, target)
         if "--check" not in sys.argv:
             target.write_text(code, encoding="utf-8")
-        # Compare syntax trees: the output of ast.unparse varies with the Python version.
-        elif ast.dump(ast.parse(code)) != ast.dump(ast.parse(target.read_bytes())):
+        elif code != target.read_text(encoding="utf-8"):
             sys.exit(f"{target} is out of date: run make generate")
 
 

@@ -1,7 +1,5 @@
 """A pytest plugin that makes each `sqlite3.connect(":memory:")` open a new file in SUITE_FILES."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import sqlite3

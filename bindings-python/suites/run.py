@@ -8,8 +8,6 @@ of the database, or `--modules`, or `--all`. `sqlalchemy` and `sqlite-utils` run
 or the reverse.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib.metadata
 import json
@@ -107,7 +105,7 @@ def compare(suite: str, options: argparse.Namespace) -> bool:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="Compares test suites on SQLite and Quorumlite.")
-    parser.add_argument("suites", nargs="*", choices=[*SUITES, []], metavar="SUITE")
+    parser.add_argument("suites", nargs="*", choices=SUITES, metavar="SUITE")
     parser.add_argument("-k", dest="word", default="", help="only tests with this in their names")
     parser.add_argument("--modules", nargs="+", default=DJANGO, help="these of Django's modules")
     parser.add_argument("--all", action="store_true", help="all of Django's modules")

@@ -4,8 +4,6 @@ What comes of them is compared with what SQLite has, table by table and row by r
 loaded as the `.dump` of the `sqlite3` shell. They are downloaded; nothing of theirs is in here.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """Settings for Django's own tests, and a runner that records each result."""
 
-from __future__ import annotations
-
 import json
 import os
 import unittest

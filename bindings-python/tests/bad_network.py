@@ -3,8 +3,6 @@
 test_bad_network.py runs this in a network namespace. The argument is an empty directory.
 """
 
-from __future__ import annotations
-
 import itertools
 import socket
 import sys

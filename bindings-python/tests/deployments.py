@@ -1,7 +1,5 @@
 """Three machines under `run --instances one`, and what an operator can see of their files."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

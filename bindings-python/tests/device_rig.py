@@ -4,8 +4,6 @@ A relay between two TUN devices delays, drops and counts IP packets, so the kern
 Run programs that use this under ``unshare --map-root-user --net``.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import ctypes

@@ -11,8 +11,6 @@ the VFS has WAL mode's concurrency in every journal mode:
   those on the VFS use every journal mode.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random

@@ -1,7 +1,5 @@
 """File systems of a test's own, which can be small or lose power. They need root on Linux."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import struct

@@ -1,7 +1,5 @@
 """Runs a driver's program under `quorumlite run`, on app.db in the current folder."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

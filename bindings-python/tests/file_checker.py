@@ -1,7 +1,5 @@
 """Compares three real machines with the model of file_model.py."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from pathlib import Path

@@ -4,8 +4,6 @@ Every committed row has a value of its own. The model has no operation for a cha
 program, or for anything on a standby or a stopped machine, because those change no database.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 # `--database` names this file itself. All other names are matched by a folder.

@@ -4,8 +4,6 @@ At each start it checks that every row has its file, and prints one line. It the
 standard input has a line, and prints another.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """What the tests of `run --files` share."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import stat

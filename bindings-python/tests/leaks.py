@@ -3,8 +3,6 @@
 Prints the measurements. python leaks.py [opens] [calls]
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """A cluster of `quorumlite run` processes on this machine."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -13,16 +11,15 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from conftest import HANG, find_free_port
 
-T = TypeVar("T")
 TOOL = [sys.executable, "-m", "quorumlite"]
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-def eventually(find: Callable[[], T | None], timeout: float = HANG) -> T:
+def eventually[T](find: Callable[[], T | None], timeout: float = HANG) -> T:
     deadline = time.monotonic() + timeout
     while not (found := find()):
         assert time.monotonic() < deadline, "timed out"

@@ -3,8 +3,6 @@
 Each machine advertises a TCP proxy on loopback. /proc shows which machine has made a connection.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

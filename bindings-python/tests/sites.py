@@ -1,7 +1,5 @@
 """Applications under `quorumlite run` that execute the code which a test sends them."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Skips for a missing package, program or right. `make test` lists them, and fails in CI."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 from typing import Any, NoReturn
@@ -26,10 +24,10 @@ def require_root() -> None:
         skip_without("root")
 
 
-def import_or_skip(module: str, oldest_version: str | None = None) -> Any:
+def import_or_skip(module: str) -> Any:
     """Import a module of the extra `dev`."""
     try:
-        return pytest.importorskip(module, oldest_version)  # noqa: TID251
+        return pytest.importorskip(module)  # noqa: TID251
     except pytest.skip.Exception:
         _report(module)
         raise

@@ -1,7 +1,5 @@
 """Migrations with Alembic. Its own tests: `make python-suites`."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys
@@ -16,7 +14,7 @@ from conftest import RunPython, check
 from skips import import_or_skip
 
 sqlalchemy = import_or_skip("sqlalchemy")
-import_or_skip("alembic", "1.18")
+import_or_skip("alembic")
 
 from alembic.migration import MigrationContext  # noqa: E402
 from alembic.operations import Operations  # noqa: E402

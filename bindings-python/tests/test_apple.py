@@ -3,8 +3,6 @@
 `a_phone_creates_no_socket` in core/src/server/tests covers iOS.
 """
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import subprocess

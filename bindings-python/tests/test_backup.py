@@ -1,7 +1,5 @@
 """Backups as standard SQLite files and dumps."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gzip

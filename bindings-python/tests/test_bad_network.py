@@ -1,7 +1,5 @@
 """A dial-out replica works through delay, packet loss, link cuts and kills."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Every conformance case: standalone on disk and in memory, and through each of three nodes."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

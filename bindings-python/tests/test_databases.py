@@ -1,7 +1,5 @@
 """Several databases, and devices that have only some. The Rust tests cover hostile devices."""
 
-from __future__ import annotations
-
 import gc
 import socket
 import subprocess
@@ -238,9 +236,8 @@ def test_sqlalchemy_and_django_choose_a_database(
         ann = node.create_database("ann", folder)
         with pytest.raises(sqlalchemy.exc.OperationalError):
             insert()
-        if sys.version_info >= (3, 11):  # Earlier versions do not tell the code of an error.
-            insert()
-            assert values(ann) == [1]
+        insert()
+        assert values(ann) == [1]
         engine.dispose()
 
         django = f"""if True:

@@ -1,7 +1,5 @@
 """`dbapi2.connect` and `aio.connect` hand a node's database over to the real drivers."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -1,7 +1,5 @@
 """What an application gets without choosing any option, on the test cluster and on one node."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Several workers on one directory, as in docs/guides/deployment.md."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """A member that has run out of file descriptors keeps working with the connections that it has."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

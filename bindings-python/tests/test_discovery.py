@@ -1,7 +1,5 @@
 """Identical machines form one cluster through real DNS, Consul and etcd servers."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

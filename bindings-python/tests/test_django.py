@@ -1,7 +1,5 @@
 """The backend `quorumlite.django`. Django's own tests of it: `make python-suites`."""
 
-from __future__ import annotations
-
 import hashlib
 import textwrap
 from pathlib import Path

@@ -1,6 +1,4 @@
-"""A project from `startproject`. `make python-test-django` repeats this on Django 6."""
-
-from __future__ import annotations
+"""A project from `startproject`."""
 
 import subprocess
 import sys
@@ -12,19 +10,16 @@ from skips import import_or_skip
 import_or_skip("django")
 
 MODELS = """
-import django
 from django.db import models
 
 class Item(models.Model):
     id = models.BigAutoField(primary_key=True)
     flags = models.IntegerField()
     note = models.TextField(default="")
-    if django.VERSION >= (6, 1):
-        uid = models.UUIDField(db_default=models.functions.UUID4(), unique=True)
+    uid = models.UUIDField(db_default=models.functions.UUID4(), unique=True)
 """
 
 TESTS = """
-import django
 from django.contrib.auth.models import User
 from django.db import models
 from django.test import TestCase
@@ -43,13 +38,11 @@ class OtherTests(TestCase):
         items = [Item.objects.create(flags=flags, note="a") for flags in (3, 6)]
         def aggregate(function):
             return Item.objects.aggregate(x=function)["x"]
-        if django.VERSION >= (6, 0):
-            assert aggregate(models.AnyValue("note")) == "a"
-            assert aggregate(models.StringAgg("flags", models.Value(","))) == "3,6"
-        if django.VERSION >= (6, 1):
-            bits = [aggregate(f("flags")) for f in (models.BitAnd, models.BitOr, models.BitXor)]
-            assert bits == [2, 7, 5]
-            assert [item.uid.version for item in items] == [4, 4]
+        assert aggregate(models.AnyValue("note")) == "a"
+        assert aggregate(models.StringAgg("flags", models.Value(","))) == "3,6"
+        bits = [aggregate(f("flags")) for f in (models.BitAnd, models.BitOr, models.BitXor)]
+        assert bits == [2, 7, 5]
+        assert [item.uid.version for item in items] == [4, 4]
 
     def test_bulk_operations(self):
         items = Item.objects.bulk_create(Item(flags=0) for _ in range(1200))

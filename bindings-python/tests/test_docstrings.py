@@ -3,8 +3,6 @@
 doctest's own runner cannot await, so only its parser is used.
 """
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import doctest

@@ -1,7 +1,5 @@
 """The environment variables of a connection work for every driver, with `run` and without."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

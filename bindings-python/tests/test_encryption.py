@@ -1,7 +1,5 @@
 """A cluster in an fscrypt folder leaves no plain text on the disk (docs/guides/encryption.md)."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import re

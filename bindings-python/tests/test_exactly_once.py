@@ -1,7 +1,5 @@
 """Idempotency keys and queued writes."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs examples/python/tenants.py on three servers with few descriptors, and kills the leader."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import json

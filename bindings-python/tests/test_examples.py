@@ -1,7 +1,5 @@
 """Runs the examples as documented, with three processes each."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os
@@ -140,7 +138,7 @@ def ask_until_answered(method: str, url: str, body: bytes | None = None) -> Any:
     while True:
         try:
             return ask(method, url, body)
-        except (ConnectionError, http.client.HTTPException):
+        except ConnectionError, http.client.HTTPException:
             pass
 
 

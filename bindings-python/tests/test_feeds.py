@@ -1,13 +1,11 @@
 """The Python types, options and lifetime of feeds. The conformance cases cover their contents."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys
 from collections.abc import Callable
 from contextlib import closing
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -27,7 +25,7 @@ def test_fields_of_a_commit(node: quorumlite.Node) -> None:
         existing, commit = next(feed), next(feed)
     assert (existing.snapshot, commit.snapshot, commit.last) == (True, False, True)
     assert (commit.position, commit.index) == (node.feeds()[0].position, results[0].index)
-    assert abs((datetime.now(timezone.utc) - commit.time).total_seconds()) < HANG
+    assert abs((datetime.now(UTC) - commit.time).total_seconds()) < HANG
     assert commit.changes == [
         Change("schema", "u", None, None, None, None, False, create),
         Change("delete", "t", {"id": 1, "v": "a"}, None, 1, None, False, None),

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import os
 
 import pytest
@@ -7,7 +5,7 @@ from conftest import RunPython, check
 
 pytestmark = pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork()")
 
-# Python 3.12 and later warn of every fork in a process with threads.
+# Python warns of every fork in a process with threads.
 QUIET = ("-W", "ignore::DeprecationWarning")
 
 

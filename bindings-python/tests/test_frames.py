@@ -1,7 +1,5 @@
 """Results as Apache Arrow columns and as data frames."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 

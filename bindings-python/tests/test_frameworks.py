@@ -1,7 +1,5 @@
 """Servers and event loops that patch or fork the process."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import textwrap

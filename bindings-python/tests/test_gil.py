@@ -1,7 +1,5 @@
 """Each test observes a call in progress, which requires the call to release the GIL."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import time

@@ -1,7 +1,5 @@
 """The option ``http``. The API itself is tested in Rust."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Features that are switched off start no thread."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """The option `import_file`."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import subprocess

@@ -1,7 +1,5 @@
 """Memory and file descriptors do not leak, however often one opens, closes and calls."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

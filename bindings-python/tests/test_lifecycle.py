@@ -1,7 +1,5 @@
 """Members that are suspended, lose their listener, or are absent."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """The Python API for locks and migrations. The core tests their guarantees."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Status, events, metrics and logs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

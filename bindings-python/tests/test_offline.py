@@ -1,7 +1,5 @@
 """What a dial-out replica does without its cluster."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """A device's reads show its pending writes, and the cluster decides what becomes of them."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import shutil

@@ -1,7 +1,5 @@
 """Drivers on a node that has lost its majority. The core tests when calls wait and when not."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The durable outbox: restarts, kills, restored backups, damage and tokens."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

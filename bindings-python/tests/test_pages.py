@@ -1,7 +1,5 @@
 """`run` on one machine: transactions, and what other programs do to the files."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sqlite3
@@ -15,9 +13,7 @@ from machines import eventually
 from sites import RemoteError, Site, flip_bit
 from skips import require_root
 
-pytestmark = pytest.mark.skipif(
-    os.name == "nt" or sys.version_info < (3, 11), reason="needs signals and SQLite's result codes"
-)
+pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals")
 
 ROWS = "SELECT v FROM t"
 CREATE = "CREATE TABLE t(v); INSERT INTO t VALUES (1)"

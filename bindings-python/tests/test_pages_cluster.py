@@ -1,7 +1,5 @@
 """`run` on three machines. The simulation injects the faults that need timing."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -20,9 +18,7 @@ from machines import TOOL, eventually
 from sites import RemoteError, Site, flip_bit, start
 from skips import skip_without
 
-pytestmark = pytest.mark.skipif(
-    os.name == "nt" or sys.version_info < (3, 11), reason="needs signals and SQLite's result codes"
-)
+pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals")
 
 ROWS = "SELECT v FROM t"
 CREATE = "CREATE TABLE t(v); INSERT INTO t VALUES (1)"

@@ -19,8 +19,6 @@ Programs do not use what the VFS refuses or ignores: `nolock`, `mmap_size`, and 
 mode that a plain main database passes on to a replicated one.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
@@ -30,10 +28,7 @@ import pytest
 from conftest import HANG
 from machines import TOOL
 
-pytestmark = [
-    pytest.mark.skipif(sys.version_info < (3, 11), reason="needs blobs and extended error codes"),
-    pytest.mark.skipif(os.name == "nt", reason="compares with the VFS named unix"),
-]
+pytestmark = pytest.mark.skipif(os.name == "nt", reason="compares with the VFS named unix")
 
 # The programs also open the live files without the VFS. `run` would stop an application that it
 # catches doing so, but not a child of its command.
@@ -42,8 +37,7 @@ AS_HELPER = ["sh", "-c", '"$@"; exit $?', "sh"]
 USES_VALGRIND = os.environ.get("QUORUMLITE_VALGRIND") == "1"
 # The VFS runs in the application's process, so that is the one to check.
 VALGRIND = [
-    # Valgrind misreads Python's own allocator. With plain `malloc`, Python 3.11 multiplies an
-    # uninitialized digit by zero. Neither SQLite nor the VFS is affected by this choice.
+    # Valgrind misreads Python's own allocator. This choice affects neither SQLite nor the VFS.
     *["env", "PYTHONMALLOC=malloc_debug", "valgrind"],
     *["--error-exitcode=9", "--fair-sched=yes", "--num-callers=30"],
     *["--leak-check=full", "--show-leak-kinds=definite", "--errors-for-leak-kinds=definite"],

@@ -3,8 +3,6 @@
 QUORUMLITE_FAULTS=500 sets the number of kills in each test, and half the number of bit flips.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random
@@ -22,9 +20,7 @@ from machines import eventually
 from sites import RemoteError, Site, flip_bit, start
 from skips import skip_without
 
-pytestmark = pytest.mark.skipif(
-    os.name == "nt" or sys.version_info < (3, 11), reason="needs signals and SQLite's result codes"
-)
+pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals")
 
 FAULTS = int(os.environ.get("QUORUMLITE_FAULTS", "5"))
 SCHEMA = """

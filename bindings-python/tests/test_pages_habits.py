@@ -1,7 +1,5 @@
 """What applications do with plain SQLite to run only once, and to make their own backups."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

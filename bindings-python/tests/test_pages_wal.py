@@ -1,7 +1,5 @@
 """The WAL stays small despite readers, and the status names a reader that keeps it large."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """The host process may change directory, close descriptors, fork, and so on."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys
@@ -16,7 +14,7 @@ from skips import require_root
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no such thing")
 
-# Python 3.12 and later warn of every fork in a process with threads.
+# Python warns of every fork in a process with threads.
 QUIET = ("-W", "ignore::DeprecationWarning")
 
 

@@ -1,7 +1,5 @@
 """Several processes on one directory, inherited connections, and nodes that linger."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal
@@ -21,7 +19,7 @@ from skips import import_or_skip
 
 needs_fork = pytest.mark.skipif(not hasattr(os, "fork"), reason="this system has no fork()")
 needs_sigstop = pytest.mark.skipif(sys.platform == "win32", reason="this system has no SIGSTOP")
-# Python 3.12 and later warn of every fork in a process with threads.
+# Python warns of every fork in a process with threads.
 QUIET = ("-W", "ignore::DeprecationWarning")
 
 BUSY_OWNER = """

@@ -1,7 +1,5 @@
 """Runs the programs of the top-level README, and compares its Kotlin with the Android example."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

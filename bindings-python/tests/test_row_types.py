@@ -1,7 +1,5 @@
 """Rows as the application's own classes, and the stored form of times, IDs and vectors."""
 
-from __future__ import annotations
-
 import array
 import enum
 from dataclasses import dataclass

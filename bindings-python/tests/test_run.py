@@ -1,7 +1,5 @@
 """`quorumlite run` as a supervisor. `make deployment-test` measures its failover times."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

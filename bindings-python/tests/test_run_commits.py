@@ -4,8 +4,6 @@ Some drivers would ignore it (test_single_row.py). So a commit waits while its o
 and the instance is ended if the commit is lost. Other refusals return at once.
 """
 
-from __future__ import annotations
-
 import re
 import signal
 import sys

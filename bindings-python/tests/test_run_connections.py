@@ -3,8 +3,6 @@
 PHP and Django open a connection for each request. The application must not be able to tell.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -5,8 +5,6 @@ The GitHub workflow also runs this file on macOS and Windows.
 Node.js's own drivers are in bindings-node/test/run-drivers.test.mjs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -70,15 +68,11 @@ COMMANDS = {
     ],
 }
 PORTABLE = ["apsw", "python-hook"]
-# Each has the packages from npm, the runtime among them, and the driver's class.
+# Each has the packages from npm, the runtime, and the driver's class.
 JAVASCRIPT = {
-    "node:sqlite": (["node@24.24.0"], "node", 'require("node:sqlite").DatabaseSync'),
-    "better-sqlite3": (
-        ["node@24.24.0", "better-sqlite3@13.2.0"],
-        "node",
-        'require("better-sqlite3")',
-    ),
-    "libsql": (["node@24.24.0", "libsql@0.5.29"], "node", 'require("libsql")'),
+    "node:sqlite": ([], "node", 'require("node:sqlite").DatabaseSync'),
+    "better-sqlite3": (["better-sqlite3@13.3.0"], "node", 'require("better-sqlite3")'),
+    "libsql": (["libsql@0.5.29"], "node", 'require("libsql")'),
     "bun:sqlite": (["bun@1.5.0"], "bun", 'require("bun:sqlite").Database'),
 }
 
@@ -127,7 +121,8 @@ def test_the_hook_for_javascript_verifies_the_vfs(name: str) -> None:
     inert = f"QUORUMLITE_EXTENSION={inert_extension()}"
     reason = "would not be replicated: its SQLite still opens files without the VFS"
     driver_name = name.replace("libsql", "libSQL")
-    command = [*RUN, "env", inert, installed(runtime), *options, "main.cjs"]
+    program = runtime if runtime == "node" else installed(runtime)
+    command = [*RUN, "env", inert, program, *options, "main.cjs"]
     check_refused(*command, reason=f"{driver_name} {reason}")
 
 
@@ -164,9 +159,7 @@ for db in own, sqlite3.connect("app.db"):
 @linux
 @slow
 def test_pysqlite3(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    call(
-        sys.executable, "-m", "pip", "install", "--target", "site", "pysqlite3-binary==0.5.4.post2"
-    )
+    call(sys.executable, "-m", "pip", "install", "--target", "site", "pysqlite3==0.6.2")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site"))
     check_replicated(sys.executable, "-c", PYTHON.format("pysqlite3", "executescript"), SQL)
 
@@ -187,7 +180,7 @@ def test_bun_with_a_worker_and_as_one_executable(driver: str) -> None:
 
 @slow
 def test_deno_with_a_worker() -> None:
-    install_from_npm("deno@2.9.6")
+    install_from_npm("deno@2.9.10")
     insert = f'import * as s from "node:sqlite"; new s.DatabaseSync("app.db").exec("{SQL}");'
     Path("worker.js").write_text(f"{insert} self.close();")
     worker = 'new Worker(import.meta.resolve("./worker.js"), { type: "module" });'
@@ -199,7 +192,7 @@ def test_deno_with_a_worker() -> None:
 @pytest.mark.parametrize(
     ("driver", "bundler", "command"),
     [
-        ("better-sqlite3@13.2.0", "@vercel/ncc@0.45.0", "ncc build --out bundle"),
+        ("better-sqlite3@13.3.0", "@vercel/ncc@0.45.0", "ncc build --out bundle"),
         (
             "libsql@0.5.29",
             "esbuild@0.28.2",
@@ -209,13 +202,13 @@ def test_deno_with_a_worker() -> None:
     ids=["better-sqlite3", "libsql"],
 )
 def test_a_driver_inside_a_bundle(driver: str, bundler: str, command: str) -> None:
-    install_from_npm("node@24.24.0", bundler, driver)
+    install_from_npm(bundler, driver)
     name = driver.split("@")[0]
     Path("main.cjs").write_text(f'new (require("{name}"))("app.db").exec("{SQL}");')
     program, *arguments = command.split()
     call(installed(program), *arguments, "--minify", "main.cjs")
     shutil.rmtree(f"node_modules/{name}")
-    check_replicated(installed("node"), "bundle/index.cjs")
+    check_replicated("node", "bundle/index.cjs")
 
 
 @slow
@@ -313,9 +306,11 @@ def test_run_ends_a_program_whose_file_was_kept_aside() -> None:
 def test_sqlcipher_with_the_vfs_writes_nothing(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    call(sys.executable, "-m", "pip", "install", "--target", "site", "sqlcipher3-binary==0.6.0")
+    python = "python3.14"  # sqlcipher3 has no wheel for 3.15 yet.
+    require(python)
+    call(python, "-m", "pip", "install", "--target", "site", "sqlcipher3==0.6.4")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site"))
-    program = [sys.executable, "-c", PYTHON.format("sqlcipher3", "executescript")]
+    program = [python, "-c", PYTHON.format("sqlcipher3", "executescript")]
     assert_explained(call(*RUN, *program, f"PRAGMA key = 'k'; {SQL}", status=1), "an encrypted")
     assert Path("app.db").stat().st_size == 0
 

@@ -1,7 +1,5 @@
 """In a cluster, an existing database changes only through a commit or `load`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

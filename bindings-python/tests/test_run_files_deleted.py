@@ -1,7 +1,5 @@
 """Which deletions drop a database, and how a drop or a replacement is undone."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """When a file that the cluster does not know becomes one of its databases."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

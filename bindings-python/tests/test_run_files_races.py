@@ -1,7 +1,5 @@
 """File operations that meet each other, a failover or a full disk."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

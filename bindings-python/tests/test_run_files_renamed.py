@@ -1,7 +1,5 @@
 """A rename keeps every commit, and only that of the application spreads."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

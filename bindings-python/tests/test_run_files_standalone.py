@@ -1,7 +1,5 @@
 """A standalone node accepts what plain SQLite accepts, and any node replays its log."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,10 +1,9 @@
 """`run --files`: what the application does to its files reaches the next machine."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys
+from datetime import UTC
 from pathlib import Path
 
 import pytest
@@ -287,14 +286,14 @@ def test_a_database_is_a_file_only_until_it_is_adopted(deployment: Deployment) -
 
 
 def test_a_restore_by_time_has_the_files_of_its_rows(single: Member, tmp_path: Path) -> None:
-    from datetime import datetime, timezone
+    from datetime import datetime
 
     single.flags = list(OPTIONS)
     single.variables["QUORUMLITE_BACKUPS"] = str(tmp_path / "backups")
     single.start().run(f"{TOOLS}\nput('first'); put('changed', b'old'); write([1])")
     expected = describe(single.data)
     eventually(lambda: single.status()["backup_lag_us"] == 0)
-    moment = datetime.now(timezone.utc).isoformat()
+    moment = datetime.now(UTC).isoformat()
     single.run("os.unlink('data/first'); put('changed', b'new'); put('second'); write([2])")
     eventually(lambda: single.status()["backup_lag_us"] == 0)
     single.stop()

@@ -1,7 +1,5 @@
 """`run --files`: one machine's mistake does not destroy the other copies."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -3,8 +3,6 @@
 `make folders-test` makes 200 faults. A seed repeats the choices, but not the timing.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import json

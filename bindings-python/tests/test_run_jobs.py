@@ -1,7 +1,5 @@
 """`run --if-active`: a cron job that is installed on all machines."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -4,8 +4,6 @@
 the active machine and the outcome of an interrupted operation.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import itertools

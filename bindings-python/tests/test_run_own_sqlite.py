@@ -1,7 +1,5 @@
 """`run` fails if the application has a SQLite of its own, but not for a stray program."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import shlex

@@ -1,7 +1,5 @@
 """The replicas have the modes of a database and its folders, and under root their owners."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

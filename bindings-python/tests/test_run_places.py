@@ -1,7 +1,5 @@
 """`run` follows symbolic links, and gives no file a second name or node."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sqlite3

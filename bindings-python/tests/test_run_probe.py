@@ -1,7 +1,5 @@
 """`run --probe`: an application whose processes live on, but that does not answer."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

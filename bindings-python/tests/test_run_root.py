@@ -1,7 +1,5 @@
 """`quorumlite run` as root, with an application that drops its privileges."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

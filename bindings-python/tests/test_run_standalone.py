@@ -1,7 +1,5 @@
 """`quorumlite run` with one command and a standalone node."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sqlite3

@@ -1,7 +1,5 @@
 """A SQLite without the VFS beside a node: Python's own, in a process that never uses `dbapi2`."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

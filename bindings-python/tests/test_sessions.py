@@ -1,7 +1,5 @@
 """SQLite-style sessions, and multi-statement scripts."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """One user's data on a device: renewing its token, and signing out."""
 
-from __future__ import annotations
-
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress

@@ -7,8 +7,6 @@ a line with its name, a colon, and the first value or the error. On plain SQLite
 because of a deferred foreign key, and under `quorumlite run` because of `max_database_bytes`.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3
@@ -112,8 +110,7 @@ def test_apsw() -> None:
 
 @slow
 def test_pysqlite3(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    package = "pysqlite3-binary==0.5.4.post2"
-    call(sys.executable, "-m", "pip", "install", "--target", "site", package)
+    call(sys.executable, "-m", "pip", "install", "--target", "site", "pysqlite3==0.6.2")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site"))
     check(sys.executable, PROGRAMS / "calls.py", "pysqlite3", silent_with_several=["fetchone"])
 
@@ -147,20 +144,25 @@ def test_php() -> None:
 
 
 def javascript(runtime: str, *packages: str) -> list[str]:
-    """Install a runtime and packages from npm, and return the command that runs calls.mjs."""
-    install_from_npm(runtime, *packages)
-    name = runtime.split("@")[0]
+    """Install packages from npm, and return the command that runs calls.mjs.
+
+    A runtime with a version also comes from npm. One without is this machine's.
+    """
+    name, _, version = runtime.partition("@")
+    install_from_npm(*([runtime] if version else []), *packages)
+    program = f"node_modules/.bin/{name}" if version else name
     flags = ["run", "--allow-all"] if name == "deno" else []
-    return [f"node_modules/.bin/{name}", *flags, shutil.copy(PROGRAMS / "calls.mjs", ".")]
+    return [program, *flags, shutil.copy(PROGRAMS / "calls.mjs", ".")]
 
 
 @slow
 @pytest.mark.parametrize(
     ("runtime", "driver", "corrected"),
     [
+        # The hook of `run` also serves applications that need an older Node.js.
         ("node@22.24.0", "node:sqlite", ["get"]),
         ("node@24.24.0", "node:sqlite", ["get", "tag store's get"]),
-        ("node@26.15.1", "node:sqlite", []),
+        ("node", "node:sqlite", []),
         ("bun@1.5.0", "node:sqlite", []),
         ("bun@1.5.0", "bun:sqlite", []),
     ],
@@ -171,34 +173,36 @@ def test_a_built_in_javascript_driver(runtime: str, driver: str, corrected: list
 
 @slow
 def test_deno() -> None:
-    command = javascript("deno@2.9.6")
+    command = javascript("deno@2.9.10")
     check(*command, "node:sqlite", corrected=["get", "tag store's get"], silent=["run"])
 
 
 @slow
 def test_better_sqlite3() -> None:
-    check(*javascript("node@24.24.0", "better-sqlite3@13.2.0"), "better-sqlite3", corrected=["get"])
+    check(*javascript("node", "better-sqlite3@13.3.0"), "better-sqlite3", corrected=["get"])
 
 
 @slow
 def test_libsql() -> None:
-    check(*javascript("node@24.24.0", "libsql@0.5.29"), "libsql", silent=["get", "run"])
+    check(*javascript("node", "libsql@0.5.29"), "libsql", silent=["get", "run"])
 
 
 @slow
 def test_libsql_client() -> None:
-    check(*javascript("node@24.24.0", "@libsql/client@0.18.0"), "@libsql/client")
+    check(*javascript("node", "@libsql/client@0.18.0"), "@libsql/client")
 
 
 @slow
 def test_node_sqlite3() -> None:
-    """Its addon is compiled for the system's SQLite, with the headers of the npm package `node`."""
-    command = javascript("node@24.24.0")
-    # The next installation would remove this folder.
-    runtime = next(Path.cwd().glob("node_modules/**/include/node")).parents[1]
-    runtime = runtime.rename("runtime").resolve()
+    """Its addon is compiled for the system's SQLite, with the headers of the installed Node.js."""
+    command = javascript("node")
+    runtime = Path(subprocess.check_output(["node", "-p", "process.execPath"], text=True).strip())
     call("npm", "install", "--no-audit", "--ignore-scripts", "sqlite3@6.0.1")
-    options = ["--directory=node_modules/sqlite3", f"--nodedir={runtime}", "--sqlite=/usr"]
+    options = [
+        "--directory=node_modules/sqlite3",
+        f"--nodedir={runtime.parents[1]}",
+        "--sqlite=/usr",
+    ]
     call(command[0], "node_modules/.bin/node-gyp", "rebuild", *options)
     check(*command, "sqlite3", corrected=["get"], silent=["run", "statement's get"])
 

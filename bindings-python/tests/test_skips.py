@@ -1,7 +1,5 @@
 """A missing package must reach the log that fails `make test` in CI."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import multiprocessing
 import multiprocessing.util
 from multiprocessing.connection import Connection

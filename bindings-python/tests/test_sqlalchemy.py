@@ -1,7 +1,5 @@
 """The dialect `sqlite+quorumlite`. SQLAlchemy's own suite for it: `make python-suites`."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

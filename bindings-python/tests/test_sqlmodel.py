@@ -1,7 +1,5 @@
 """SQLModel on our engines. The examples of its documentation: `make python-suites`."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Automatic backups to an S3 server, and disaster recovery."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client
@@ -14,7 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -117,8 +115,8 @@ def test_point_in_time_recovery_of_a_lost_cluster(s3: Child, tmp_path: Path) -> 
             members[1].ask("node.execute('INSERT INTO orders DEFAULT VALUES')")
         members[1].ask("node.query('SELECT 1')")
         before = members[1].ask("node.content_hash().hash")
-        second = datetime.fromtimestamp(int(time.time()) + 1, timezone.utc)
-        until(lambda: datetime.now(timezone.utc) > second)
+        second = datetime.fromtimestamp(int(time.time()) + 1, UTC)
+        until(lambda: datetime.now(UTC) > second)
         members[1].ask("node.execute('DELETE FROM orders')")
         members[1].ask("node.query('SELECT 1')")
         backed_up()

@@ -1,7 +1,5 @@
 """Row streams, and cancellation of reads."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import subprocess

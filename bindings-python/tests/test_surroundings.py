@@ -1,7 +1,5 @@
 """Unusual environments: paths, limits, file modes, signals, many nodes."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The commits of other processes succeed exactly once when the node's owner is killed."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

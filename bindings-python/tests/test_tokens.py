@@ -1,7 +1,5 @@
 """Devices with tokens. The Rust tests cover hostile ones, and rotations of the secret."""
 
-from __future__ import annotations
-
 import base64
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """The command line tool that comes with the package, and the nodes that it attaches to."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

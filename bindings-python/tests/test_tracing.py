@@ -1,7 +1,5 @@
 """The statement hook. docs/guides/tracing.md shows it with OpenTelemetry's SDK, as a test."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Interactive transactions: a block is one attempt, a function is retried on conflict."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """The asynchronous API in trio, and where there is no event loop at all."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Coroutine

@@ -1,7 +1,5 @@
 """The type stubs are accurate and sufficient for strict checking."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import textwrap

@@ -1,7 +1,5 @@
 """sqlite-vec is built into the native API."""
 
-from __future__ import annotations
-
 import platform
 import subprocess
 from pathlib import Path

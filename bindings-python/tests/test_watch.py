@@ -1,7 +1,5 @@
 """Iteration, closing and cancellation of live queries. The conformance cases cover results."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys

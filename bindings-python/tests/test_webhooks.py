@@ -1,7 +1,5 @@
 """Webhooks, verified by the `standardwebhooks` package while processes are killed."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import subprocess

@@ -1,7 +1,5 @@
 """Connections of one node wait for the write lock, as they do in SQLite."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Callable, Iterator

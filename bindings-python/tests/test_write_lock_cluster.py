@@ -1,7 +1,5 @@
 """The write lock and the default consistency of connections to different nodes."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -10,8 +10,6 @@ Put a proxy in front, or let each machine of an application run one. For several
 machine, see `fastapi_workers.py`.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import AsyncIterator

@@ -9,8 +9,6 @@
 All workers open the same directory and share its node. See docs/guides/deployment.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any

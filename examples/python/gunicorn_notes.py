@@ -9,8 +9,6 @@
 `kill -HUP` on the master replaces the workers without failing a request.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 

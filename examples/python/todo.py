@@ -11,8 +11,6 @@ Each browser has a live query, whose results arrive as server-sent events. If it
 moves to the next one and resends unanswered writes, which idempotency keys make safe.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys
@@ -83,7 +81,7 @@ class Handler(BaseHTTPRequestHandler):
             if path not in WRITES or not key:
                 raise ValueError(f"expected one of {list(WRITES)} and an Idempotency-Key header")
             self.database().execute(WRITES[path], params, key=key)
-        except (quorumlite.UnavailableError, quorumlite.TimeoutError, quorumlite.ClosedError):
+        except quorumlite.UnavailableError, quorumlite.TimeoutError, quorumlite.ClosedError:
             self.respond(503)
         except (quorumlite.Error, OverflowError, TypeError, ValueError) as error:
             self.respond(400, body=str(error))

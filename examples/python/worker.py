@@ -9,8 +9,6 @@ is taken up again. A worker that ends takes its node along, and the last one can
 with --stay each keeps its node open when the work is done, until its input ends (Ctrl-D).
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -48,7 +48,7 @@ def build_driver():
     """Compiles the C files as the library's own are compiled, and returns the shared library."""
     env, _ = mobile_toolchain.zig(TRIPLE)
     names = ["linker", "driver"]
-    options = ["-c", "-O1", "-Wall", "-Werror", "-fPIC", "-fno-stack-protector"]
+    options = ["-c", "-std=gnu23", "-O1", "-Wall", "-Werror", "-fPIC", "-fno-stack-protector"]
     run(env["TARGET_CC"], *options, *(SOURCES / f"{name}.c" for name in names), cwd=FOLDER)
     lld = [toolchain.zig_folder() / "zig", "ld.lld"]
     run(*lld, "-shared", *(f"{name}.o" for name in names), "-o", "driver.so", cwd=FOLDER)

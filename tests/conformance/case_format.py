@@ -1,21 +1,14 @@
 """The format of the conformance cases, for runners written in Python. README.md describes it."""
 
-from __future__ import annotations
-
 import math
 import re
 import struct
-import sys
+import tomllib
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 from uuid import UUID
-
-if sys.version_info >= (3, 11):
-    import tomllib
-else:
-    import tomli as tomllib
 
 CASES_DIR = Path(__file__).resolve().parent / "cases"
 
@@ -164,7 +157,7 @@ def value(raw: Any, prefix: str) -> Any:
     if tag == "x" and re.fullmatch(r"([0-9a-f]{2})*", text):
         return bytes.fromhex(text) * times
     if tag == "d":
-        return datetime(1970, 1, 1, tzinfo=timezone.utc) + timedelta(milliseconds=int(text))
+        return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=int(text))
     if tag == "u":
         return UUID(text)
     if tag == "v":
@@ -197,7 +190,7 @@ def difference(
         if len(expected.rows) != len(rows):
             return f"{len(rows)} rows instead of {len(expected.rows)}: {_short(rows)}"
         for i, (want, got) in enumerate(zip(expected.rows, rows, strict=True)):
-            if len(want) != len(got) or not all(map(same, want, got)):
+            if len(want) != len(got) or not all(map(same, want, got, strict=True)):
                 return f"row {i} is {_short(got)} instead of {_short(want)}"
     if expected.rows_affected not in (None, rows_affected):
         return f"rows_affected {rows_affected} instead of {expected.rows_affected}"

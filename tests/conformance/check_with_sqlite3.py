@@ -1,17 +1,14 @@
 """Runs the cases against Python's sqlite3 module as an independent oracle.
 
 The cases say what plain SQLite does, except where they name `skip.sqlite3`. A command is a
-savepoint here as it is in Quorumlite, foreign keys are on, and double-quoted strings are off where
-Python can say so. Usage: python check_with_sqlite3.py [-v] [part of a case's name]
+savepoint here as it is in Quorumlite, foreign keys are on, and double-quoted strings are off.
+Usage: python check_with_sqlite3.py [-v] [part of a case's name]
 """
 
-from __future__ import annotations
-
-import re
 import sqlite3
 import sys
 import tempfile
-import warnings
+from contextlib import closing
 
 import case_format
 from case_format import Block, Call, Case, Step
@@ -20,10 +17,6 @@ MISUSE = {"SQL_PARAMETERS", "SQL_INVALID"}
 NAMES_UNKNOWN_TO_PYTHON = {3091: "SQLITE_CONSTRAINT_DATATYPE"}
 SQLITE_NAMES = {"CONFLICT": "SQLITE_BUSY_SNAPSHOT"}
 LIBRARY_VERBS = {"database", "statements", "query_one", "query_value", "execute_many"}
-NUMBERED = re.compile(r"\?[0-9]")
-
-# From 3.14 on this is an error, and reason_to_skip knows it.
-warnings.filterwarnings("ignore", ".*named parameter", DeprecationWarning)
 
 
 class Oracle:
@@ -43,10 +36,9 @@ class Oracle:
         db.execute("PRAGMA synchronous = OFF")
         db.execute("PRAGMA journal_mode = WAL")
         db.execute("PRAGMA foreign_keys = ON")
-        if sys.version_info >= (3, 12):
-            db.setconfig(sqlite3.SQLITE_DBCONFIG_DQS_DML, False)
-            db.setconfig(sqlite3.SQLITE_DBCONFIG_DQS_DDL, False)
-            db.setconfig(sqlite3.SQLITE_DBCONFIG_DEFENSIVE, True)
+        db.setconfig(sqlite3.SQLITE_DBCONFIG_DQS_DML, False)
+        db.setconfig(sqlite3.SQLITE_DBCONFIG_DQS_DDL, False)
+        db.setconfig(sqlite3.SQLITE_DBCONFIG_DEFENSIVE, True)
         return db
 
     def session(self, call: Call) -> tuple[list[str], list[tuple[object, ...]], int, int]:
@@ -159,7 +151,7 @@ def check_open(oracle: Oracle, step: Step) -> str | None:
 
 
 def check_error(step: Step, error: Exception) -> str | None:
-    """Compares an error's name, where this Python knows it (3.11 and newer)."""
+    """Compares an error's name, if the error comes from SQLite."""
     if step.error is None:
         return f"failed: {error!r}"
     kind, code, _ = step.error
@@ -206,14 +198,23 @@ def reason_to_skip(case: Case, options: set[str]) -> str | None:
         return "SQLite has no tokens"
     if case.since and sqlite3.sqlite_version_info < tuple(map(int, case.since.split("."))):
         return f"needs SQLite {case.since}, here is {sqlite3.sqlite_version}"
-    if sys.version_info >= (3, 14) and any(
-        NUMBERED.search(call.sql) for step in case.steps("s_") for call in step.calls
-    ):
-        return "Python takes ?1 for a name since 3.14"
     for option in case.uses:
         if f"ENABLE_{option}" not in options:
             return f"this SQLite was built without {option}"
     return None
+
+
+def compile_options() -> set[str]:
+    """The options that are in effect in this SQLite."""
+    with closing(sqlite3.connect(":memory:")) as db:
+        options = {row[0] for row in db.execute("PRAGMA compile_options")}
+        db.execute("CREATE TABLE t(a)")
+        try:
+            db.execute("DELETE FROM t LIMIT 1")
+        except sqlite3.OperationalError:
+            # A build from the amalgamation can report this option, but its parser lacks the syntax.
+            options.discard("ENABLE_UPDATE_DELETE_LIMIT")
+    return options
 
 
 def main(arguments: list[str]) -> int:
@@ -221,9 +222,7 @@ def main(arguments: list[str]) -> int:
     verbose = "-v" in arguments
     wanted = [a for a in arguments if a != "-v"]
     cases = [c for c in case_format.load() if all(w in c.name for w in wanted)]
-    db = sqlite3.connect(":memory:")
-    options = {row[0] for row in db.execute("PRAGMA compile_options")}
-    db.close()
+    options = compile_options()
     passed, skipped, failures = 0, 0, 0
     for case in cases:
         reason = reason_to_skip(case, options)

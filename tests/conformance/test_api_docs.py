@@ -4,8 +4,6 @@ The Rust documentation is the reference: if it lists errors for a verb, so must 
 Of several overloads, the first carries the documentation.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -3,8 +3,6 @@
 The sources are read as text, so this needs no compiler. Names are compared in snake case.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import cache

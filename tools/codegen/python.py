@@ -28,22 +28,18 @@ TYPES = {
     **dict.fromkeys(["u32", "u64", "i64"], "int"),
 }
 
+# The annotations stay strings, because `Record` and the decorators read them during the import.
 IMPORTS = """\
 from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypedDict, TypeVar, cast, final
+from typing import Any, Literal, TypedDict, cast, final
+lazy from datetime import datetime
 
 from ._ready import Ready
 from ._record import Record
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from ._types import Path
-
-_F = TypeVar("_F", bound=Callable[..., Any])"""
+from ._types import Path"""
 
 EXPAND_OPTIONS = '''
 
@@ -51,7 +47,7 @@ _ARGUMENTS = """
 {arguments}"""
 
 
-def expand_options(function: _F) -> _F:
+def expand_options[F: Callable[..., Any]](function: F) -> F:
     """Give ``open(dir, **options)`` named parameters and their documentation, for ``help()``."""
 
     def open(
@@ -65,25 +61,21 @@ def expand_options(function: _F) -> _F:
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__
     open.__annotations__["return"] = function.__annotations__["return"]
     doc = function.__doc__ or ""
-    indent = "\\n    " if "\\n\\n    " in doc else "\\n"  # Python 3.13 dedents docstrings
-    open.__doc__ = doc.rstrip() + "\\n" + _ARGUMENTS.replace("\\n    ", indent)
-    return cast(_F, open)
+    open.__doc__ = doc.rstrip() + "\\n" + _ARGUMENTS.replace("\\n    ", "\\n")
+    return cast(F, open)
 
 
-def document_options(cls: _F) -> _F:
+def document_options[C: type](cls: C) -> C:
     """Add the documentation of each method's ``**options`` to its docstring."""
     for name, method in vars(cls).items():
         options = getattr(method, "__annotations__", {{}}).get("options")
         if options and not name.startswith("_"):
             doc = method.__doc__ or ""
-            indent = "\\n        " if "\\n\\n        " in doc else "\\n"
-            method.__doc__ = doc.rstrip() + "\\n" + _KEYWORDS[options].replace("\\n    ", indent)
+            method.__doc__ = doc.rstrip() + "\\n" + _KEYWORDS[options].replace("\\n    ", "\\n")
     return cls'''
 
 VERBS_HEAD = '''\
 """The methods that only call the method of the same name in the core."""
-
-from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import timedelta
@@ -157,9 +149,8 @@ def parameters(options: list[Field]) -> str:
 
 
 def enum_alias(enum: Type):
-    # A union of literals, because stubtest compares it with the object at run time.
-    literals = [f'Literal["{variant.name}"]' for variant in enum.fields]
-    yield f"\n{enum.name}: TypeAlias = {' | '.join(literals)}"
+    names = ", ".join(f'"{variant.name}"' for variant in enum.fields)
+    yield f"\ntype {enum.name} = Literal[{names}]"
     yield docstring(STYLE.doc(enum), "")
 
 

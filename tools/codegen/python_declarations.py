@@ -84,8 +84,9 @@ def declarations():
     module = rust_syntax.read(*sorted(ROOT.glob("bindings-python/src/*.rs")))
     template = (TEMPLATES / "_quorumlite.pyi").read_text("utf-8")
     yield f"from collections.abc import Mapping\n{template}"
+    by_hand = re.findall(r"^class (\w+)", template, re.M)
     for impl in module.impls:
-        if "pymethods" in impl.attributes and f"\nclass {impl.name}(" not in template:
+        if "pymethods" in impl.attributes and impl.name not in by_hand:
             yield from python_class(module.structs[impl.name], impl.functions)
     for function in module.functions:
         if "pyfunction" in function.attributes:

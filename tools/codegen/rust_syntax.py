@@ -1,7 +1,5 @@
 """Reads the items of a Rust file: their names, types, doc comments and attributes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -12,10 +12,10 @@ features than for the workspace and compile the core a second time.
 import shutil
 import sys
 import tempfile
+import tomllib
 from pathlib import Path
 
 import project
-import tomli
 from project import ROOT, run
 
 PACKAGE = ROOT / "bindings-python"
@@ -41,7 +41,7 @@ def pack(library, out):
 def main():
     match sys.argv[1:]:
         case ["requirements"]:
-            manifest = tomli.loads((PACKAGE / "pyproject.toml").read_text())
+            manifest = tomllib.loads((PACKAGE / "pyproject.toml").read_text())
             print(*manifest["project"]["optional-dependencies"]["dev"], sep="\n")
         case ["pack", library, out]:
             pack(Path(library), Path(out).resolve())

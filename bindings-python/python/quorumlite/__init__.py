@@ -17,8 +17,6 @@ A write that is interrupted, is cancelled or times out **may still be applied**.
 
 from abc import ABCMeta as _ABCMeta
 from collections.abc import Sequence as _Sequence
-from typing import TYPE_CHECKING as _TYPE_CHECKING
-from typing import Any as _Any
 
 from ._changes import Change, Commit, Webhook
 from ._directory import check, recover_lost_quorum, sign_out
@@ -83,6 +81,9 @@ from ._sync.streams import EventStream, RowStream, Watch
 from ._sync.transaction import Transaction
 from ._tracing import StatementEvent
 from ._types import Param, Params, Path, Statement, Value
+
+# asyncio takes longer to import than the whole package.
+lazy from . import aio
 
 __all__ = [
     "AlreadyCommittedError",
@@ -163,19 +164,6 @@ __all__ = [
     "sign_out",
     "start_logging",
 ]
-
-if _TYPE_CHECKING:
-    from . import aio
-else:
-
-    def __getattr__(name: str) -> _Any:
-        """Import ``aio`` lazily: asyncio takes longer to import than the whole package."""
-        if name != "aio":
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from importlib import import_module
-
-        return import_module(f"{__name__}.aio")
-
 
 _Sequence.register(Row)
 

@@ -1,7 +1,5 @@
 """aiosqlite's connection, which here does not wait for the statement of a cancelled task."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from contextlib import suppress

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any, Literal, NamedTuple, final
 
 from ._record import Record
@@ -67,7 +67,7 @@ def make_commit(fields: tuple[Any, ...]) -> Commit:
         Change(op, table, _by_name(columns, before), _by_name(columns, after), *rest)
         for columns, op, table, before, after, *rest in rows
     ]
-    time = datetime.fromtimestamp(seconds, timezone.utc)
+    time = datetime.fromtimestamp(seconds, UTC)
     return Commit(position, index, time, last, snapshot, changes, database)
 
 

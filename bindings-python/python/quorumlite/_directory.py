@@ -1,14 +1,8 @@
 """Offline operations on a data directory."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from . import _quorumlite
 from ._generated import CheckReport, Recovery, make_check_report, make_recovery
-
-if TYPE_CHECKING:
-    from ._types import Path
+from ._types import Path
 
 
 def check(dir: Path) -> CheckReport:

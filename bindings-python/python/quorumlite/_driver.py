@@ -1,13 +1,11 @@
 """Opens a node, and hands its database file over to ``sqlite3``."""
 
-from __future__ import annotations
-
 import _sqlite3
 import os
 import sqlite3
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from . import _quorumlite
@@ -16,7 +14,7 @@ from ._errors import ConfigError, Error, NotSupportedError, OperationalError
 from ._node import open, open_shared
 from ._sync.database import Database
 
-Source: TypeAlias = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Database | AsyncDatabase
+type Source = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Database | AsyncDatabase
 """A directory, ``":memory:"``, a URL, or an open node or one of its databases."""
 
 NODE_OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout", "consistency"}

@@ -1,7 +1,5 @@
 """Tracks the transactions that enclose a call, so that a write does not wait for one of them."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The exceptions of quorumlite, in the hierarchy of PEP 249."""
 
-from __future__ import annotations
-
 import builtins
 
 from ._standard import standard

@@ -4,8 +4,6 @@ Forked children exit through ``os._exit``, which skips ``atexit`` but follows th
 ``multiprocessing`` and the shutdown signal of Celery.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys

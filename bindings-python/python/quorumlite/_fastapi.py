@@ -1,7 +1,5 @@
 """Registers our types with FastAPI."""
 
-from __future__ import annotations
-
 import sys
 
 from ._quorumlite import Rows

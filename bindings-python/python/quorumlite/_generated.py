@@ -6,32 +6,27 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypedDict, TypeVar, cast, final
+from typing import Any, Literal, TypedDict, cast, final
+lazy from datetime import datetime
 
 from ._ready import Ready
 from ._record import Record
+from ._types import Path
 
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from ._types import Path
-
-_F = TypeVar("_F", bound=Callable[..., Any])
-
-Role: TypeAlias = Literal["voter"] | Literal["learner"]
+type Role = Literal["voter", "learner"]
 """A node's role in its cluster."""
 
-Consistency: TypeAlias = Literal["none"] | Literal["session"] | Literal["acknowledged"] | Literal["linearizable"]
+type Consistency = Literal["none", "session", "acknowledged", "linearizable"]
 """How fresh the result of a read must be."""
 
-Rights: TypeAlias = Literal["read"] | Literal["write"]
+type Rights = Literal["read", "write"]
 """What a device may do with its token."""
 
-TransactionMode: TypeAlias = Literal["optimistic"] | Literal["deferred"] | Literal["immediate"]
+type TransactionMode = Literal["optimistic", "deferred", "immediate"]
 """When a transaction takes the write lock: never unless it grows large (``optimistic``), at its
 first write (``deferred``) or at its first statement (``immediate``)."""
 
-BackupFormat: TypeAlias = Literal["sqlite"] | Literal["sql"]
+type BackupFormat = Literal["sqlite", "sql"]
 """The file format of a backup."""
 
 
@@ -350,7 +345,7 @@ _ARGUMENTS = """
             still stores all data, and leads while no other voter can."""
 
 
-def expand_options(function: _F) -> _F:
+def expand_options[F: Callable[..., Any]](function: F) -> F:
     """Give ``open(dir, **options)`` named parameters and their documentation, for ``help()``."""
 
     def open(
@@ -464,19 +459,17 @@ def expand_options(function: _F) -> _F:
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__
     open.__annotations__["return"] = function.__annotations__["return"]
     doc = function.__doc__ or ""
-    indent = "\n    " if "\n\n    " in doc else "\n"  # Python 3.13 dedents docstrings
-    open.__doc__ = doc.rstrip() + "\n" + _ARGUMENTS.replace("\n    ", indent)
-    return cast(_F, open)
+    open.__doc__ = doc.rstrip() + "\n" + _ARGUMENTS.replace("\n    ", "\n")
+    return cast(F, open)
 
 
-def document_options(cls: _F) -> _F:
+def document_options[C: type](cls: C) -> C:
     """Add the documentation of each method's ``**options`` to its docstring."""
     for name, method in vars(cls).items():
         options = getattr(method, "__annotations__", {}).get("options")
         if options and not name.startswith("_"):
             doc = method.__doc__ or ""
-            indent = "\n        " if "\n\n        " in doc else "\n"
-            method.__doc__ = doc.rstrip() + "\n" + _KEYWORDS[options].replace("\n    ", indent)
+            method.__doc__ = doc.rstrip() + "\n" + _KEYWORDS[options].replace("\n    ", "\n")
     return cls
 
 

@@ -1,7 +1,5 @@
 """Forwards log records to Python's ``logging``."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from . import _quorumlite

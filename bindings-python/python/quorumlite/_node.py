@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from . import _exit, _quorumlite
 from ._generated import Options, expand_options
 from ._sync.node import Node
 from ._types import Path
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 @expand_options

@@ -4,21 +4,19 @@
 
 from collections.abc import Mapping
 from collections.abc import Iterator, Sequence
-from typing import Any, Generic, TypeVar, final, overload
+from typing import Any, final, overload
 
 from ._tasks import Future, Loop
-
-_T = TypeVar("_T")
 
 __version__: str
 
 # These classes are written by hand, because Rust's signatures lack their generics and overloads.
 
 @final
-class Operation(Generic[_T]):
+class Operation[T]:
     @property
     def done(self) -> bool: ...
-    def wait(self) -> _T: ...
+    def wait(self) -> T: ...
     def cancel(self) -> None: ...
     def deliver(self, event_loop: Loop, future: Future | None) -> None: ...
 
@@ -34,7 +32,7 @@ class Rows(Sequence[Row]):
     @property
     def declared_types(self) -> tuple[str | None, ...]:
         """Each column's type in CREATE TABLE; ``None`` for an expression, or if unknown."""
-    def as_type(self, row_type: type[_T], /) -> list[_T]:
+    def as_type[T](self, row_type: type[T], /) -> list[T]:
         """Convert each row, as ``Row.as_type`` does."""
     def __len__(self) -> int: ...
     @overload
@@ -70,7 +68,7 @@ class Row(Sequence[Any]):
 
     def keys(self) -> tuple[str, ...]:
         """Return the column names, in order."""
-    def as_type(self, row_type: type[_T], /) -> _T:
+    def as_type[T](self, row_type: type[T], /) -> T:
         """Convert the row to a dataclass, named tuple, pydantic model or similar class.
 
         Each field takes the column of its name, in the form that its annotation asks for. Other

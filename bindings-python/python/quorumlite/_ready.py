@@ -1,13 +1,7 @@
 """`Ready`: results of calls that never wait, and so are synchronous in both APIs."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from typing_extensions import Self
+from collections.abc import Generator
+from typing import Any, Self
 
 
 class Ready:

@@ -6,10 +6,9 @@ when a record is inspected as a data class, as ``dataclasses.asdict`` and FastAP
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, dataclass_transform
 
 if TYPE_CHECKING:
-    from typing_extensions import dataclass_transform
 
     @dataclass_transform(frozen_default=True)
     class Record:

@@ -1,24 +1,19 @@
 """``Request``: a call that is awaited, or used with ``async with``."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Coroutine, Generator
-from typing import Any, TypeVar, final
+from typing import Any, final
 
 from ._quorumlite import Rows
 
-_T = TypeVar("_T")
-_Watch = TypeVar("_Watch", bound=AsyncIterator[Rows])
 
-
-class Request(Coroutine[Any, Any, _T]):
+class Request[T](Coroutine[Any, Any, T]):
     """A coroutine that can be awaited, or used with ``async with`` to close its result."""
 
     __slots__ = ("_coroutine", "_result")
 
-    _result: _T
+    _result: T
 
-    def __init__(self, coroutine: Coroutine[Any, Any, _T]) -> None:
+    def __init__(self, coroutine: Coroutine[Any, Any, T]) -> None:
         self._coroutine = coroutine
 
     def send(self, value: Any, /) -> Any:
@@ -33,10 +28,10 @@ class Request(Coroutine[Any, Any, _T]):
         """Close the coroutine."""
         self._coroutine.close()
 
-    def __await__(self) -> Generator[Any, Any, _T]:
+    def __await__(self) -> Generator[Any, Any, T]:
         return self._coroutine.__await__()
 
-    async def __aenter__(self) -> _T:
+    async def __aenter__(self) -> T:
         self._result = await self._coroutine
         return self._result
 
@@ -46,12 +41,12 @@ class Request(Coroutine[Any, Any, _T]):
 
 
 @final
-class WatchRequest(Request[_Watch]):
+class WatchRequest[W: AsyncIterator[Rows]](Request[W]):
     """A request for a live query, which ``async for`` can use without awaiting it first."""
 
     __slots__ = ()
 
-    def __aiter__(self) -> WatchRequest[_Watch]:
+    def __aiter__(self) -> WatchRequest[W]:
         return self
 
     async def __anext__(self) -> Rows:

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeVar, final
+from typing import Any, final
 
 from ._errors import Error
 from ._quorumlite import Row, Rows
 from ._record import Record
 from ._types import Value
 
-_T = TypeVar("_T")
 
-
-def first_row(rows: Rows, row_type: type[_T] | None) -> Row | _T | None:
+def first_row[T](rows: Rows, row_type: type[T] | None) -> Row | T | None:
     """Return the result of ``query_one``."""
     if not rows:
         return None

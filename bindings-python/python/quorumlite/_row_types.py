@@ -1,25 +1,22 @@
 """Converts rows to the application's classes, for ``Row.as_type`` and ``Rows.as_type``."""
 
-from __future__ import annotations
-
 import inspect
 import struct
 import types
 import typing
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 from ._errors import DataError
 from ._quorumlite import Row, Rows
 
-_T = TypeVar("_T")
-_Convert = Callable[[Any], object]
+type _Convert = Callable[[Any], object]
 
 
 @dataclass(frozen=True)
@@ -29,14 +26,14 @@ class _Field:
     is_required: bool
 
 
-def rows_as(rows: Rows, row_type: type[_T]) -> list[_T]:
+def rows_as[T](rows: Rows, row_type: type[T]) -> list[T]:
     """Implement ``Rows.as_type``."""
     return list(map(_builder(row_type, rows.columns), rows))
 
 
-def row_as(row: Row, row_type: type[_T]) -> _T:
+def row_as[T](row: Row, row_type: type[T]) -> T:
     """Implement ``Row.as_type``."""
-    return typing.cast(_T, _builder(row_type, row.keys())(row))
+    return typing.cast(T, _builder(row_type, row.keys())(row))
 
 
 def _new_builder(row_type: type, columns: tuple[str, ...]) -> Callable[[Row], Any]:
@@ -103,7 +100,7 @@ def _fields(row_type: type) -> list[_Field]:
 
 def _converter(hint: Any, checks: bool = True) -> _Convert:
     """Return the conversion to ``hint``. One that ``checks`` refuses NULL and other types."""
-    is_union = typing.get_origin(hint) in (typing.Union, types.UnionType)
+    is_union = isinstance(hint, types.UnionType)
     choices = set(typing.get_args(hint)) if is_union else {hint}
     allows_null = not checks or type(None) in choices
     choices.discard(type(None))
@@ -143,10 +140,9 @@ def _exactly(*kinds: type) -> Callable[[Any], Any]:
 def _time(value: object) -> datetime:
     if isinstance(value, (int, float)):
         raise TypeError("it is a number, whose unit is unknown: use datetime(column, 'unixepoch')")
-    # Python 3.10 does not read the Z.
-    time = datetime.fromisoformat(_exactly(str)(value).replace("Z", "+00:00"))
+    time = datetime.fromisoformat(_exactly(str)(value))
     # As in SQLite, a time without an offset is in UTC.
-    return time if time.tzinfo else time.replace(tzinfo=timezone.utc)
+    return time if time.tzinfo else time.replace(tzinfo=UTC)
 
 
 def _vector(value: Any) -> object:

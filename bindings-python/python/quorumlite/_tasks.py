@@ -8,17 +8,15 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol
 
 from ._errors import InterfaceError
 from ._quorumlite import Operation
 
-_T = TypeVar("_T")
-
 IS_ASYNC = True
 """Marks code that ``scripts/generate_sync.py`` leaves out of the synchronous classes."""
 
-MaybeAwaitable: TypeAlias = _T | Awaitable[_T]
+type MaybeAwaitable[T] = T | Awaitable[T]
 
 
 async def maybe_await(result: object) -> object:
@@ -70,13 +68,13 @@ def _in_trio() -> bool:
         return False
 
 
-def run(
-    start: Callable[..., Operation[_T]],
+def run[T](
+    start: Callable[..., Operation[T]],
     *arguments: object,
     even_if_cancelled: bool = False,
     shielded: bool = False,
     quick: bool = False,
-) -> Awaitable[_T]:
+) -> Awaitable[T]:
     """Call ``start(*arguments)`` and return an awaitable for the operation's result.
 
     Nothing starts without an event loop. In trio, nothing starts in a cancelled task either, unless
@@ -99,14 +97,14 @@ def run(
     operation = start(*arguments)
     if quick and operation.done:
         return _yield_then_return(operation)
-    future: asyncio.Future[_T] = loop.create_future()
+    future: asyncio.Future[T] = loop.create_future()
     operation.deliver(loop, future)
     # Cancellation stops a read; a write continues.
     future.add_done_callback(lambda done: operation.cancel() if done.cancelled() else None)
     return future
 
 
-async def _yield_then_return(done: Operation[_T]) -> _T:
+async def _yield_then_return[T](done: Operation[T]) -> T:
     # Yield, so that a loop of inline reads does not starve other tasks.
     await asyncio.sleep(0)
     return done.wait()

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
 import outcome
 import trio
 
-if TYPE_CHECKING:
-    from ._quorumlite import Operation
-
-_T = TypeVar("_T")
+from ._quorumlite import Operation
 
 
 class _Loop:
@@ -56,12 +53,12 @@ class _Waiting:
 _loop: trio.lowlevel.RunVar[_Loop] = trio.lowlevel.RunVar("quorumlite")
 
 
-async def run(
-    start: Callable[..., Operation[_T]],
+async def run[T](
+    start: Callable[..., Operation[T]],
     arguments: tuple[object, ...],
     even_if_cancelled: bool,
     shielded: bool,
-) -> _T:
+) -> T:
     """Start an operation, and wait for its outcome."""
     if not even_if_cancelled:
         await trio.lowlevel.checkpoint_if_cancelled()
@@ -82,5 +79,5 @@ async def run(
         operation.cancel()
         return trio.lowlevel.Abort.SUCCEEDED
 
-    result: _T = await trio.lowlevel.wait_task_rescheduled(abort)
+    result: T = await trio.lowlevel.wait_task_rescheduled(abort)
     return result

@@ -1,9 +1,7 @@
 """The stored form of the parameters that have none of SQLite's types (docs/guides/types.md)."""
 
-from __future__ import annotations
-
 import struct
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from enum import Enum
 from typing import Any
 from uuid import UUID
@@ -39,7 +37,7 @@ def _time(value: datetime, location: str) -> str:
             f"{location}: a datetime is stored in UTC, so it needs a time zone; use "
             "datetime.now(timezone.utc), or value.astimezone() for a local time"
         )
-    utc = value.astimezone(timezone.utc).replace(tzinfo=None)
+    utc = value.astimezone(UTC).replace(tzinfo=None)
     is_in_milliseconds = utc.microsecond != 0 and utc.microsecond % 1000 == 0
     return utc.isoformat(" ", "milliseconds" if is_in_milliseconds else "auto")
 

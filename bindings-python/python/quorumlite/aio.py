@@ -13,7 +13,7 @@ import os
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Unpack
 
 from . import _exit, _quorumlite
 from ._async.database import AsyncDatabase
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from aiosqlite import OperationalError as OperationalError
     from aiosqlite import ProgrammingError as ProgrammingError
     from aiosqlite import Row as Row
-    from typing_extensions import Unpack
 
     from ._driver import Source
 else:

@@ -2,13 +2,8 @@
 
 import json
 import sys
+import tomllib
 from pathlib import Path
-
-if sys.version_info >= (3, 11):
-    import tomllib
-else:
-    # Every virtual environment has it, so nothing need be installed.
-    from pip._vendor import tomli as tomllib
 
 CASES = Path(__file__).resolve().parents[3] / "tests" / "conformance" / "cases"
 

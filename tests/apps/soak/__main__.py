@@ -231,7 +231,7 @@ def main():
 if __name__ == "__main__":
     try:
         status = 0 if main() else 1
-    except (Exception, KeyboardInterrupt):
+    except Exception, KeyboardInterrupt:
         traceback.print_exc()
         status = 1
     # Clients may still be waiting. The kernel ends all other processes of this PID namespace.

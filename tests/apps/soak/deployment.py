@@ -5,7 +5,7 @@ import os
 import secrets
 import shutil
 import subprocess
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import quorumlite
@@ -147,7 +147,7 @@ class Deployment:
     def restore(self, name, timestamp):
         """Restores the state at a Unix time from S3. Returns a SQLite file for each database."""
         paths = {database: copy_path(f"copies/{name}", database) for database in self.databases}
-        time = datetime.fromtimestamp(timestamp, timezone.utc)
+        time = datetime.fromtimestamp(timestamp, UTC)
         restore = quorumlite.Restore(**self.store, to_time=time)
         with quorumlite.open(name, restore=restore) as node:
             for database, path in paths.items():

@@ -74,7 +74,7 @@ class Device:
         batch = statements(**new_payment(database) | {"reference": reference})
         try:
             self.replica(f"node.database({database!r}).execute_batch({batch!r})")
-        except (AssertionError, BrokenPipeError):
+        except AssertionError, BrokenPipeError:
             check(self.replica.child.wait(60) == -signal.SIGKILL, "a write failed: see device.log")
             self.interrupted.append(reference)
             code = KILLED

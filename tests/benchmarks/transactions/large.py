@@ -81,6 +81,6 @@ def peak_heaps(nodes, megabytes):
     for node, step in [(nodes[0], write), *((node, check) for node in nodes)]:
         node.start(step, rows)
         while not node.pipe.poll(0.01):
-            peaks = list(map(max, peaks, map(heap, nodes)))
+            peaks = list(map(max, peaks, map(heap, nodes), strict=True))
         node.result()
     return peaks

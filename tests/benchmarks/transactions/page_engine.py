@@ -176,7 +176,7 @@ def heap(stack, folder, options):
     for client, *call in [(clients[0], large.write, rows), *((it, count_rows) for it in clients)]:
         client.start(*call)
         while not client.pipe.poll(0.01):
-            peaks = list(map(max, peaks, map(large.heap, [clients[0], *machines])))
+            peaks = list(map(max, peaks, map(large.heap, [clients[0], *machines]), strict=True))
         expect("the rows", client.result() or rows, rows)
     roles = "application", "its node, a follower", "other follower", "leader"
     for role, peak in zip(roles, peaks, strict=True):

@@ -1,7 +1,5 @@
 """Connects backups and loads to the application's paths and file objects."""
 
-from __future__ import annotations
-
 import io
 import os
 import warnings

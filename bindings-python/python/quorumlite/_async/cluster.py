@@ -1,7 +1,5 @@
 """The methods of ``AsyncNode`` that monitor and administer the cluster."""
 
-from __future__ import annotations
-
 from .._generated import Status, make_status
 from .._handle import Handle
 from .._quorumlite import NativeNode

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from types import CoroutineType
-from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Unpack, cast, overload
 
 from .. import _generated as core
 from .. import _quorumlite
@@ -30,11 +30,8 @@ from .verbs import AsyncDatabaseVerbs
 
 if TYPE_CHECKING:
     from _typeshed import SupportsRead, SupportsWrite
-    from typing_extensions import Unpack
 
     from .node import AsyncNode
-
-_T = TypeVar("_T")
 
 
 @core.document_options
@@ -191,23 +188,23 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
     ) -> Rows: ...
 
     @overload
-    async def query(
+    async def query[T](
         self,
         sql: str,
         params: Params = None,
         *,
-        row_type: type[_T],
+        row_type: type[T],
         **options: Unpack[core.QueryOptions],
-    ) -> list[_T]: ...
+    ) -> list[T]: ...
 
-    async def query(
+    async def query[T](
         self,
         sql: str,
         params: Params = None,
         *,
-        row_type: type[_T] | None = None,
+        row_type: type[T] | None = None,
         **options: Unpack[core.QueryOptions],
-    ) -> Rows | list[_T]:
+    ) -> Rows | list[T]:
         """Run a query and return all its rows.
 
         Args:
@@ -257,23 +254,23 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
     ) -> Row | None: ...
 
     @overload
-    async def query_one(
+    async def query_one[T](
         self,
         sql: str,
         params: Params = None,
         *,
-        row_type: type[_T],
+        row_type: type[T],
         **options: Unpack[core.QueryOptions],
-    ) -> _T | None: ...
+    ) -> T | None: ...
 
-    async def query_one(
+    async def query_one[T](
         self,
         sql: str,
         params: Params = None,
         *,
-        row_type: type[_T] | None = None,
+        row_type: type[T] | None = None,
         **options: Unpack[core.QueryOptions],
-    ) -> Row | _T | None:
+    ) -> Row | T | None:
         """Run a query and return its first row, or ``None`` if there is none.
 
         The arguments are as for ``query``. The query runs to its end, so give it a LIMIT if many
@@ -378,13 +375,13 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             self._check_write()
         return self._native.attempts(dict(retries=retries, **options))
 
-    async def run_in_transaction(
+    async def run_in_transaction[T](
         self,
-        work: Callable[[AsyncTransaction], Awaitable[_T]],
+        work: Callable[[AsyncTransaction], Awaitable[T]],
         *,
         retries: int = 10,
         **options: Unpack[core.TransactionOptions],
-    ) -> _T:
+    ) -> T:
         """Run ``await work(tx)`` in a transaction, commit, and return its result.
 
         **``work`` may run more than once**, so its other side effects must be safe to repeat. A
@@ -560,7 +557,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
         return f"<quorumlite.aio.AsyncDatabase {self.name!r}>"
 
 
-def _completed(result: _T) -> _T:
+def _completed[T](result: T) -> T:
     """Refuse a coroutine, because the transaction would commit without its statements."""
     if isinstance(result, CoroutineType):
         result.close()

@@ -1,9 +1,7 @@
 """``AsyncFeed``, and the methods of a node that manage change feeds."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, final
+from typing import Self, final
 
 from .. import _quorumlite
 from .._changes import Commit, Webhook, make_commit
@@ -12,9 +10,6 @@ from .._idle import wait_ready
 from .._quorumlite import NativeFeed, NativeNode
 from .._request import Request
 from .._tasks import IS_ASYNC, run
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 @final

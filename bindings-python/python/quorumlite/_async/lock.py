@@ -1,16 +1,11 @@
 """``AsyncLock``: a cluster-wide lock."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from typing import Self, final
 
 from .._errors import ConflictError
 from .._handle import Handle
 from .._quorumlite import NativeLock
 from .._tasks import run
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 @final

@@ -1,7 +1,5 @@
 """Runs the steps of a native migrator, and the migrations that are functions."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 

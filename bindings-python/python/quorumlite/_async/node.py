@@ -1,10 +1,8 @@
 """``AsyncNode``: the entry point of the asynchronous API."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import AsyncIterator, Callable
-from typing import TYPE_CHECKING
+from typing import Self
 
 from .. import _generated as core
 from .. import _quorumlite
@@ -21,9 +19,6 @@ from .database import AsyncDatabase
 from .lock import AsyncLock
 from .migrations import run_migrator
 from .verbs import AsyncNodeVerbs
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 class AsyncNode(AsyncDatabase, AsyncClusterMethods, AsyncNodeVerbs):

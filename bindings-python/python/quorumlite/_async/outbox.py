@@ -1,7 +1,5 @@
 """``AsyncOutbox``: writes that wait on this node's disk until the cluster can take them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import final
 

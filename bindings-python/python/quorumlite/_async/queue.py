@@ -1,7 +1,5 @@
 """``AsyncQueuedWrite``: the result of ``enqueue``."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any, final
 

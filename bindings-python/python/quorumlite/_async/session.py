@@ -1,9 +1,7 @@
 """``AsyncSession``: a SQLite-style connection."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, final
+from typing import Self, final
 
 from .._handle import Handle
 from .._quorumlite import NativeSession, TransactionResult
@@ -11,9 +9,6 @@ from .._results import ColumnInfo, StatementInfo
 from .._tasks import IS_ASYNC, run
 from .._tracing import Tracer, listed
 from .._types import Params, Statement
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 @final

@@ -1,10 +1,8 @@
 """Iterators over rows, events and the results of live queries."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
-from typing import TYPE_CHECKING, TypeVar, final
+from typing import Self, final
 
 from .._generated import Event, make_event
 from .._handle import Handle
@@ -12,14 +10,10 @@ from .._idle import wait_ready
 from .._quorumlite import NativeEvents, NativeStream, NativeWatch, Row, Rows
 from .._tasks import IS_ASYNC, run
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
 _ROWS_PER_FETCH = 1000
-_Native = TypeVar("_Native", bound=NativeEvents | NativeStream | NativeWatch)
 
 
-class _AsyncStream(Handle[_Native]):
+class _AsyncStream[Native: NativeEvents | NativeStream | NativeWatch](Handle[Native]):
     __slots__ = ()
 
     def close(self) -> None:

@@ -1,10 +1,8 @@
 """``AsyncTransaction``: an interactive transaction."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any, TypeVar, final, overload
+from typing import Any, Self, final, overload
 
 from .._enclosing import enter, leave
 from .._errors import Error
@@ -15,11 +13,6 @@ from .._tasks import IS_ASYNC, run
 from .._tracing import Tracer, listed
 from .._types import Params, Statement
 from .streams import AsyncRowStream
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
-_T = TypeVar("_T")
 
 # Whether the calling thread may run a native call itself, and wait in it.
 if IS_ASYNC:
@@ -63,11 +56,11 @@ class AsyncTransaction(Handle[NativeTransaction]):
     async def query(self, sql: str, params: Params = None, *, row_type: None = None) -> Rows: ...
 
     @overload
-    async def query(self, sql: str, params: Params = None, *, row_type: type[_T]) -> list[_T]: ...
+    async def query[T](self, sql: str, params: Params = None, *, row_type: type[T]) -> list[T]: ...
 
-    async def query(
-        self, sql: str, params: Params = None, *, row_type: type[_T] | None = None
-    ) -> Rows | list[_T]:
+    async def query[T](
+        self, sql: str, params: Params = None, *, row_type: type[T] | None = None
+    ) -> Rows | list[T]:
         """Run a query that sees this transaction's writes, as ``AsyncDatabase.query`` does.
 
         Raises:
@@ -85,13 +78,13 @@ class AsyncTransaction(Handle[NativeTransaction]):
     ) -> Row | None: ...
 
     @overload
-    async def query_one(
-        self, sql: str, params: Params = None, *, row_type: type[_T]
-    ) -> _T | None: ...
+    async def query_one[T](
+        self, sql: str, params: Params = None, *, row_type: type[T]
+    ) -> T | None: ...
 
-    async def query_one(
-        self, sql: str, params: Params = None, *, row_type: type[_T] | None = None
-    ) -> Row | _T | None:
+    async def query_one[T](
+        self, sql: str, params: Params = None, *, row_type: type[T] | None = None
+    ) -> Row | T | None:
         """Run a query and return its first row, or ``None`` if there is none.
 
         Raises:

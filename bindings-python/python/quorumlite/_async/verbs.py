@@ -4,8 +4,6 @@
 
 """The methods that only call the method of the same name in the core."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 from typing import cast

@@ -1,8 +1,6 @@
 # @generated from _async/backup.py by scripts/generate_sync.py.
 """Connects backups and loads to the application's paths and file objects."""
 
-from __future__ import annotations
-
 import io
 import os
 import warnings

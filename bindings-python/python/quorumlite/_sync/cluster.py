@@ -1,8 +1,6 @@
 # @generated from _async/cluster.py by scripts/generate_sync.py.
 """The methods of ``Node`` that monitor and administer the cluster."""
 
-from __future__ import annotations
-
 from .._generated import Status, make_status
 from .._handle import Handle
 from .._quorumlite import NativeNode

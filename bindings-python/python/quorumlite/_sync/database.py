@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from types import CoroutineType
-from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Unpack, cast, overload
 
 from .. import _generated as core
 from .. import _quorumlite
@@ -29,10 +29,8 @@ from .verbs import DatabaseVerbs
 
 if TYPE_CHECKING:
     from _typeshed import SupportsRead, SupportsWrite
-    from typing_extensions import Unpack
 
     from .node import Node
-_T = TypeVar("_T")
 
 
 @core.document_options
@@ -188,23 +186,23 @@ class Database(FeedMethods, DatabaseVerbs):
     ) -> Rows: ...
 
     @overload
-    def query(
+    def query[T](
         self,
         sql: str,
         params: Params = None,
         *,
-        row_type: type[_T],
+        row_type: type[T],
         **options: Unpack[core.QueryOptions],
-    ) -> list[_T]: ...
+    ) -> list[T]: ...
 
-    def query(
+    def query[T](
         self,
         sql: str,
         params: Params = None,
         *,
-        row_type: type[_T] | None = None,
+        row_type: type[T] | None = None,
         **options: Unpack[core.QueryOptions],
-    ) -> Rows | list[_T]:
+    ) -> Rows | list[T]:
         """Run a query and return all its rows.
 
         Args:
@@ -251,23 +249,23 @@ class Database(FeedMethods, DatabaseVerbs):
     ) -> Row | None: ...
 
     @overload
-    def query_one(
+    def query_one[T](
         self,
         sql: str,
         params: Params = None,
         *,
-        row_type: type[_T],
+        row_type: type[T],
         **options: Unpack[core.QueryOptions],
-    ) -> _T | None: ...
+    ) -> T | None: ...
 
-    def query_one(
+    def query_one[T](
         self,
         sql: str,
         params: Params = None,
         *,
-        row_type: type[_T] | None = None,
+        row_type: type[T] | None = None,
         **options: Unpack[core.QueryOptions],
-    ) -> Row | _T | None:
+    ) -> Row | T | None:
         """Run a query and return its first row, or ``None`` if there is none.
 
         The arguments are as for ``query``. The query runs to its end, so give it a LIMIT if many
@@ -372,13 +370,13 @@ class Database(FeedMethods, DatabaseVerbs):
             self._check_write()
         return self._native.attempts(dict(retries=retries, **options))
 
-    def run_in_transaction(
+    def run_in_transaction[T](
         self,
-        work: Callable[[Transaction], _T],
+        work: Callable[[Transaction], T],
         *,
         retries: int = 10,
         **options: Unpack[core.TransactionOptions],
-    ) -> _T:
+    ) -> T:
         """Run ``work(tx)`` in a transaction, commit, and return its result.
 
         **``work`` may run more than once**, so its other side effects must be safe to repeat. A
@@ -550,7 +548,7 @@ class Database(FeedMethods, DatabaseVerbs):
         return f"<quorumlite.Database {self.name!r}>"
 
 
-def _completed(result: _T) -> _T:
+def _completed[T](result: T) -> T:
     """Refuse a coroutine, because the transaction would commit without its statements."""
     if isinstance(result, CoroutineType):
         result.close()

@@ -1,19 +1,14 @@
 # @generated from _async/feed.py by scripts/generate_sync.py.
 """``Feed``, and the methods of a node that manage change feeds."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, final
+from typing import Self, final
 
 from .. import _quorumlite
 from .._changes import Commit, Webhook, make_commit
 from .._handle import Handle
 from .._idle import wait_ready
 from .._quorumlite import NativeFeed, NativeNode
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 @final

@@ -1,16 +1,11 @@
 # @generated from _async/lock.py by scripts/generate_sync.py.
 """``Lock``: a cluster-wide lock."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from typing import Self, final
 
 from .._errors import ConflictError
 from .._handle import Handle
 from .._quorumlite import NativeLock
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 @final

@@ -1,8 +1,6 @@
 # @generated from _async/migrations.py by scripts/generate_sync.py.
 """Runs the steps of a native migrator, and the migrations that are functions."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 

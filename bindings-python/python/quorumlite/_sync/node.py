@@ -1,11 +1,9 @@
 # @generated from _async/node.py by scripts/generate_sync.py.
 """``Node``: the entry point of the synchronous API."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
+from typing import Self
 
 from .. import _generated as core
 from .. import _quorumlite
@@ -20,9 +18,6 @@ from .database import Database
 from .lock import Lock
 from .migrations import run_migrator
 from .verbs import NodeVerbs
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 class Node(Database, ClusterMethods, NodeVerbs):

@@ -1,8 +1,6 @@
 # @generated from _async/outbox.py by scripts/generate_sync.py.
 """``Outbox``: writes that wait on this node's disk until the cluster can take them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import final
 

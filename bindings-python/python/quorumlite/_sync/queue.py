@@ -1,8 +1,6 @@
 # @generated from _async/queue.py by scripts/generate_sync.py.
 """``QueuedWrite``: the result of ``enqueue``."""
 
-from __future__ import annotations
-
 from typing import final
 
 from .._handle import Handle

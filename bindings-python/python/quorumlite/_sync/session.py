@@ -1,19 +1,14 @@
 # @generated from _async/session.py by scripts/generate_sync.py.
 """``Session``: a SQLite-style connection."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, final
+from typing import Self, final
 
 from .._handle import Handle
 from .._quorumlite import NativeSession, TransactionResult
 from .._results import ColumnInfo, StatementInfo
 from .._tracing import Tracer, listed
 from .._types import Params, Statement
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 @final

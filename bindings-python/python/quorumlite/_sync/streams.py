@@ -1,23 +1,18 @@
 # @generated from _async/streams.py by scripts/generate_sync.py.
 """Iterators over rows, events and the results of live queries."""
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, TypeVar, final
+from typing import Self, final
 
 from .._generated import Event, make_event
 from .._handle import Handle
 from .._idle import wait_ready
 from .._quorumlite import NativeEvents, NativeStream, NativeWatch, Row, Rows
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
 _ROWS_PER_FETCH = 1000
-_Native = TypeVar("_Native", bound=NativeEvents | NativeStream | NativeWatch)
 
 
-class _Stream(Handle[_Native]):
+class _Stream[Native: NativeEvents | NativeStream | NativeWatch](Handle[Native]):
     __slots__ = ()
 
     def close(self) -> None:

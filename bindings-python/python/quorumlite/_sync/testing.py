@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, Self, Unpack, final
 
 from .. import _exit, _quorumlite
 from .._errors import ClosedError
@@ -13,9 +13,6 @@ from .._generated import Options, expand_options
 from .._quorumlite import NativeNode, Operation
 from .._types import Path
 from .node import Node
-
-if TYPE_CHECKING:
-    from typing_extensions import Self, Unpack
 
 
 @expand_options

@@ -1,11 +1,9 @@
 # @generated from _async/transaction.py by scripts/generate_sync.py.
 """``Transaction``: an interactive transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, TypeVar, final, overload
+from typing import Any, Self, final, overload
 
 from .._enclosing import enter, leave
 from .._errors import Error
@@ -16,9 +14,6 @@ from .._tracing import Tracer, listed
 from .._types import Params, Statement
 from .streams import RowStream
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
-_T = TypeVar("_T")
 BLOCKING = True
 
 
@@ -56,11 +51,11 @@ class Transaction(Handle[NativeTransaction]):
     def query(self, sql: str, params: Params = None, *, row_type: None = None) -> Rows: ...
 
     @overload
-    def query(self, sql: str, params: Params = None, *, row_type: type[_T]) -> list[_T]: ...
+    def query[T](self, sql: str, params: Params = None, *, row_type: type[T]) -> list[T]: ...
 
-    def query(
-        self, sql: str, params: Params = None, *, row_type: type[_T] | None = None
-    ) -> Rows | list[_T]:
+    def query[T](
+        self, sql: str, params: Params = None, *, row_type: type[T] | None = None
+    ) -> Rows | list[T]:
         """Run a query that sees this transaction's writes, as ``Database.query`` does.
 
         Raises:
@@ -78,11 +73,11 @@ class Transaction(Handle[NativeTransaction]):
     ) -> Row | None: ...
 
     @overload
-    def query_one(self, sql: str, params: Params = None, *, row_type: type[_T]) -> _T | None: ...
+    def query_one[T](self, sql: str, params: Params = None, *, row_type: type[T]) -> T | None: ...
 
-    def query_one(
-        self, sql: str, params: Params = None, *, row_type: type[_T] | None = None
-    ) -> Row | _T | None:
+    def query_one[T](
+        self, sql: str, params: Params = None, *, row_type: type[T] | None = None
+    ) -> Row | T | None:
         """Run a query and return its first row, or ``None`` if there is none.
 
         Raises:

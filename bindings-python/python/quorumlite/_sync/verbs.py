@@ -1,8 +1,6 @@
 # @generated from _async/verbs.py by scripts/generate_sync.py.
 """The methods that only call the method of the same name in the core."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 from typing import cast

@@ -3,8 +3,6 @@
 Django closes its connections after each request. A node stays open: it is a member of its cluster.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`DatabaseWrapper`: Django's connection to SQLite, on a node of this process."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`DatabaseClient`: the backend of `manage.py dbshell`."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

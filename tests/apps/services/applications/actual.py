@@ -3,7 +3,7 @@
 import random
 import re
 import uuid
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from common import check
 
@@ -68,7 +68,7 @@ class Actual(Application):
         file, group = budget
         body = field(2, file) + field(3, group) + field(6, f"1970-01-01T00:00:00.000Z-0000-{0:016}")
         if key:
-            now = datetime.now(timezone.utc).isoformat(timespec="milliseconds")[:23]
+            now = datetime.now(UTC).isoformat(timespec="milliseconds")[:23]
             timestamp = f"{now}Z-{int(key.split('x')[1]):04X}-{client:016}"
             body += field(1, field(1, timestamp) + field(3, f"{key}."))
         headers = {"Content-Type": "application/actual-sync"}
