@@ -5,7 +5,7 @@ import { existsSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { buildNative } from "./native.mjs";
-import { IS_CHECKOUT, PACKAGE, nativePath, platform } from "./platform.mjs";
+import { IS_CHECKOUT, PACKAGE, TSC, nativePath, platform } from "./platform.mjs";
 
 const require = createRequire(import.meta.url);
 
@@ -20,8 +20,7 @@ function hasPrebuilt() {
 
 /** The TypeScript compiler is a development dependency, which npm leaves out of a linked folder. */
 function compileTypeScript() {
-  const compiler = join(PACKAGE, "node_modules", "typescript", "lib", "tsc.js");
-  if (!existsSync(compiler)) {
+  if (!existsSync(TSC)) {
     const env = { ...process.env };
     // Drop the outer npm's settings, such as its install prefix.
     for (const name of Object.keys(env)) {
@@ -43,7 +42,7 @@ function compileTypeScript() {
       stdio: "inherit",
     });
   }
-  const args = [compiler, "--project", join(PACKAGE, "tsconfig.json")];
+  const args = [TSC, "--project", join(PACKAGE, "tsconfig.json")];
   execFileSync(process.execPath, args, { stdio: "inherit" });
 }
 

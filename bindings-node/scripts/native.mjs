@@ -3,9 +3,8 @@
 //   node scripts/native.mjs [--debug | --library ALREADY_BUILT]
 
 import { spawnSync } from "node:child_process";
-import { copyFileSync, mkdirSync, realpathSync, renameSync, rmSync } from "node:fs";
+import { copyFileSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { IS_CHECKOUT, PACKAGE, extensionOf, nativePath } from "./platform.mjs";
 
 function copy(library, to) {
@@ -63,7 +62,7 @@ export function buildNative({ debug = false } = {}) {
   if (!IS_CHECKOUT) rmSync(join(workspace, "target"), { recursive: true, force: true });
 }
 
-if (realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
+if (import.meta.main) {
   try {
     const [option, library] = process.argv.slice(2);
     if (option === "--library") install(library);

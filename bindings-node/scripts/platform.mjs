@@ -2,10 +2,12 @@
 
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 
 /** The folder of the package. */
-export const PACKAGE = dirname(dirname(fileURLToPath(import.meta.url)));
+export const PACKAGE = dirname(import.meta.dirname);
+
+/** The TypeScript compiler, which is a development dependency. */
+export const TSC = join(PACKAGE, "node_modules", "@typescript", "native", "bin", "tsc");
 
 /** Whether this is a clone of the repository, not an unpacked package. */
 export const IS_CHECKOUT = existsSync(join(PACKAGE, "src", "lib.rs"));

@@ -9,7 +9,7 @@ import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } f
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { PACKAGE, extensionOf } from "./platform.mjs";
+import { PACKAGE, TSC, extensionOf } from "./platform.mjs";
 import { stageRust } from "./stage.mjs";
 
 const { values: options, positionals } = parseArgs({
@@ -62,9 +62,8 @@ for (const pair of positionals) {
 
 const unset = { private: undefined, scripts: undefined, devDependencies: undefined };
 pack({ ...main, ...unset, files: undefined, optionalDependencies }, (dir) => {
-  const compiler = join(PACKAGE, "node_modules", "typescript", "lib", "tsc.js");
   const project = ["--project", join(PACKAGE, "tsconfig.json"), "--outDir", join(dir, "dist")];
-  execFileSync(process.execPath, [compiler, ...project], { stdio: "inherit" });
+  execFileSync(process.execPath, [TSC, ...project], { stdio: "inherit" });
   for (const name of ["README.md", "scripts/native.mjs", "scripts/platform.mjs"]) {
     cpSync(join(PACKAGE, name), join(dir, name));
   }

@@ -3,7 +3,6 @@
 
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import { fileURLToPath } from "node:url";
 import { PACKAGE } from "./platform.mjs";
 
 const ROOT = dirname(PACKAGE);
@@ -30,7 +29,7 @@ export function stageRust(stage) {
   cpSync(join(ROOT, "core"), join(stage, "core"), { recursive: true, dereference: true, filter });
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) {
+if (import.meta.main) {
   const stage = join(PACKAGE, "rust");
   rmSync(stage, { recursive: true, force: true });
   if (!process.argv.includes("--remove")) stageRust(stage);

@@ -3,6 +3,7 @@
 import { spawnSync } from "node:child_process";
 import { cpSync } from "node:fs";
 import { join } from "node:path";
+import { TSC } from "../scripts/platform.mjs";
 import { HERE, project, write } from "./support.mjs";
 
 const TYPES = `
@@ -30,9 +31,8 @@ export default function () {
       error: done.status === 0 ? undefined : JSON.stringify(done.stdout + done.stderr),
     };
   };
-  const tsc = join(HERE, "..", "node_modules", "typescript", "lib", "tsc.js");
   return [
     run("drizzle.test.mjs", "--test", "--test-reporter=dot", "test/drizzle.test.mjs"),
-    run("types", tsc, "--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext", "types.ts"),
+    run("types", TSC, "--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext", "types.ts"),
   ];
 }

@@ -2,12 +2,12 @@
 
 import { copyFileSync } from "node:fs";
 import { join } from "node:path";
+import { TSC } from "../scripts/platform.mjs";
 import { HERE, mocha, project } from "./support.mjs";
 
 export default function () {
-  const packages = { "drizzle-orm": "0.45", "drizzle-kit": "0.31", mocha: "11" };
+  const packages = { "drizzle-orm": "0.45", "drizzle-kit": "0.31", mocha: "12" };
   const dir = project("drizzle-kit", packages, { type: "module" });
   copyFileSync(join(HERE, "drizzle-kit-scenario.mjs"), join(dir, "scenario.mjs"));
-  const TSC = join(HERE, "..", "node_modules", "typescript", "lib", "tsc.js");
   return mocha(dir, ["scenario.mjs"], { TSC });
 }

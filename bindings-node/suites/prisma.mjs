@@ -4,8 +4,10 @@
 import { execFileSync } from "node:child_process";
 import { copyFileSync } from "node:fs";
 import { join } from "node:path";
+import { TSC } from "../scripts/platform.mjs";
 import { HERE, mocha, project, write } from "./support.mjs";
 
+// Prisma 8 has no driver adapters.
 const VERSION = "7.10.1";
 
 const SCHEMA = `
@@ -45,7 +47,7 @@ new PrismaClient({ adapter: new PrismaQuorumlite({ dir: "data" }) });
 `;
 
 export default function () {
-  const dir = project("prisma", { prisma: VERSION, "@prisma/client": VERSION, mocha: "11" });
+  const dir = project("prisma", { prisma: VERSION, "@prisma/client": VERSION, mocha: "12" });
   write(join(dir, "schema.prisma"), SCHEMA);
   write(join(dir, "types.mts"), TYPES);
   // The engine for migrations is not needed, and would be downloaded.
@@ -57,8 +59,7 @@ export default function () {
   const node = (...args) =>
     execFileSync(process.execPath, args, { cwd: dir, env, encoding: "utf8" });
   node("node_modules/prisma/build/index.js", "generate");
-  const tsc = join(HERE, "..", "node_modules", "typescript", "lib", "tsc.js");
-  node(tsc, "--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext", "types.mts");
+  node(TSC, "--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext", "types.mts");
   copyFileSync(join(HERE, "prisma-scenario.mjs"), join(dir, "scenario.mjs"));
   return mocha(dir, ["scenario.mjs"]);
 }

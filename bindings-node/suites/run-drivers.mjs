@@ -2,7 +2,6 @@
 
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, rmSync } from "node:fs";
-import { isBuiltin } from "node:module";
 import { join } from "node:path";
 import { project, write } from "./support.mjs";
 
@@ -47,19 +46,17 @@ const PROGRAM = `
 
 export default function () {
   const packages = {
-    "better-sqlite3": "12",
+    "better-sqlite3": "13",
     sqlite3: "6",
     libsql: "0.5",
     "@libsql/client": "0.18",
   };
   const dir = project("run-drivers", packages);
-  for (const name of ["better-sqlite3", "sqlite3"]) {
-    if (!existsSync(join(dir, "node_modules", name, "build", "Release"))) {
-      execFileSync("npm", ["rebuild", name], { cwd: dir, stdio: "inherit" });
-    }
+  if (!existsSync(join(dir, "node_modules", "sqlite3", "build", "Release"))) {
+    execFileSync("npm", ["rebuild", "sqlite3"], { cwd: dir, stdio: "inherit" });
   }
   write(join(dir, "program.mjs"), PROGRAM);
-  const drivers = [...["node:sqlite"].filter(isBuiltin), ...Object.keys(packages)];
+  const drivers = ["node:sqlite", ...Object.keys(packages)];
   const run = ["node_modules/quorumlite/dist/cli.js", "run", "--database", "data/", "--"];
   return [...drivers.map((name) => [name]), drivers].map((names) => {
     rmSync(join(dir, "data"), { recursive: true, force: true });

@@ -1,24 +1,20 @@
 // One small program in Bun, in Deno, and from a bundle of esbuild; and tests in Jest, each file in a realm of its own.
 
 import { spawnSync } from "node:child_process";
-import { isBuiltin } from "node:module";
 import { join } from "node:path";
 import { project, write } from "./support.mjs";
 
 const PROGRAM = `
   import { open, sql } from "quorumlite";
-  import { isBuiltin } from "node:module";
+  import { DatabaseSync } from "quorumlite/sqlite";
 
   open(":memory:", { timeoutMs: 60_000 }).then(async (node) => {
     await node.execute("CREATE TABLE t(a)");
     await node.transaction((tx) => tx.execute(sql\`INSERT INTO t VALUES (\${1})\`));
-    if (isBuiltin("node:sqlite")) {
-      const db = new (await import("quorumlite/sqlite")).DatabaseSync(node);
-      db.exec("INSERT INTO t VALUES (2)");
-      db.close();
-    } else await node.execute("INSERT INTO t VALUES (2)");
-    const all = [];
-    for await (const { a } of await node.queryStream("SELECT a FROM t")) all.push(a);
+    const db = new DatabaseSync(node);
+    db.exec("INSERT INTO t VALUES (2)");
+    db.close();
+    const all = await Array.fromAsync(await node.queryStream("SELECT a FROM t"), ({ a }) => a);
     await node.close();
     console.log(all.join());
   });
@@ -31,7 +27,7 @@ const IN_JEST = `
   test("errors, rows and bytes are of this realm", async () => {
     const node = await open(":memory:");
     expect((await node.query("SELECT ? AS a", [Buffer.of(7)]))[0].a).toStrictEqual(Buffer.of(7));
-    if (${isBuiltin("node:sqlite")}) new (require("quorumlite/sqlite").DatabaseSync)(node).close();
+    new (require("quorumlite/sqlite").DatabaseSync)(node).close();
     await expect(node.query("nonsense")).rejects.toBeInstanceOf(Error);
     jest.useFakeTimers();
     const many = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 50000) SELECT i FROM n";

@@ -6,9 +6,8 @@ import { cpSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
-import { fileURLToPath } from "node:url";
 
-export const HERE = dirname(fileURLToPath(import.meta.url));
+export const HERE = import.meta.dirname;
 export const ROOT = process.env.SUITE_DIR ?? join(tmpdir(), "quorumlite-node-suites");
 
 export function write(path, text) {

@@ -7,7 +7,6 @@ import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { nativePath, platform } from "../scripts/platform.mjs";
-import { REAL_DRIVERS } from "../test/support.mjs";
 import { HERE, ROOT, write } from "./support.mjs";
 
 const PACKAGE = dirname(HERE);
@@ -25,7 +24,7 @@ function install() {
   npm("init", "-y");
   node([join(PACKAGE, "scripts", "release.mjs"), "--out", ".", `${platform()}=${nativePath()}`]);
   const tarballs = readdirSync(cwd).filter((name) => name.endsWith(".tgz"));
-  const others = ["fastify@5", "kysely@0.28", "drizzle-orm@0.45", "better-sqlite3@13"];
+  const others = ["fastify@5", "kysely@0.29", "drizzle-orm@0.45", "better-sqlite3@13"];
   npm("install", "--no-audit", ...tarballs.map((name) => `./${name}`), ...others);
   const text = readFileSync(join(PACKAGE, "..", "docs/reference/node.md"), "utf8");
   for (const [, name, program] of text.matchAll(/Save this as `(.+?)`[^]*?```js.*\n([^]*?)```/g)) {
@@ -40,10 +39,8 @@ function install() {
 const prints = (file, expected) => () => assert.equal(node([file]), expected);
 
 const TESTS = {
-  ...(!REAL_DRIVERS.skip && {
-    "better-sqlite3": prints("app.mjs", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n"),
-    "node:sqlite": prints("with-sqlite.mjs", "1 visits\n"),
-  }),
+  "better-sqlite3": prints("app.mjs", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n"),
+  "node:sqlite": prints("with-sqlite.mjs", "1 visits\n"),
   Kysely: prints("with-kysely.mjs", "[ { id: 1, name: 'ann' } ]\n"),
   Drizzle: prints("with-drizzle.mjs", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n"),
   "examples/node/hello.mjs": prints(
@@ -61,9 +58,7 @@ export default async function () {
   const results = [];
   for (const [title, test] of Object.entries(TESTS)) {
     rmSync(join(cwd, "data"), { recursive: true, force: true });
-    const error = await Promise.resolve()
-      .then(test)
-      .then(() => undefined, String);
+    const error = await Promise.try(test).then(() => undefined, String);
     results.push({ title, error });
   }
   return results;

@@ -19,9 +19,8 @@ const TEST = `
 `;
 
 export default function () {
-  const dir = project("vitest-forks", { vitest: "3", vite: "6" }, { type: "module" });
+  const dir = project("vitest-forks", { vitest: "5", vite: "8" }, { type: "module" });
   rmSync(join(dir, "data"), { recursive: true, force: true });
   for (const file of FILES) write(join(dir, file), TEST);
-  const workers = [`--minWorkers=${FILES.length}`, `--maxWorkers=${FILES.length}`];
-  return vitest(dir, ["--pool=forks", ...workers, ...FILES]);
+  return vitest(dir, ["--pool=forks", `--maxWorkers=${FILES.length}`, ...FILES]);
 }

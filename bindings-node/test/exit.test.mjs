@@ -66,10 +66,10 @@ test("exit while a node opens", async (t) => {
   assert.deepEqual([status, signal, stderr], [0, null, ""]);
 });
 
-test("await using, compiled down", async (t) => {
+test("await using closes the node", async (t) => {
   const { stdout } = await ends(
     t,
-    `try { console.log(node.status().state); } finally { await node[Symbol.asyncDispose](); }
+    `{ await using used = node; console.log(used.status().state); }
      console.log(node.closed);`,
     0,
   );

@@ -4,7 +4,8 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { CamelCasePlugin, CompiledQuery, Kysely, Migrator, sql } from "kysely";
+import { CamelCasePlugin, CompiledQuery, Kysely, sql } from "kysely";
+import { Migrator } from "kysely/migration";
 import { QuorumliteDialect, watch } from "quorumlite/kysely";
 import { SLOW, cluster, standalone } from "./support.mjs";
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { cpSync, existsSync, rmSync } from "node:fs";
-import { createRequire, isBuiltin } from "node:module";
+import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { describe, test } from "node:test";
 import { Worker } from "node:worker_threads";
@@ -14,7 +14,6 @@ import {
   HANG,
   HOUR,
   PACKAGE,
-  REAL_DRIVERS,
   SLOW,
   cluster,
   directory,
@@ -55,7 +54,7 @@ async function isFree(dir) {
 for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
   const connect = (source, options) => new (evaluate(ours))(source, { timeout: 5000, ...options });
 
-  describe(name, REAL_DRIVERS, () => {
+  describe(name, () => {
     test("an option of the node among those of the driver creates nothing", (t) => {
       const dir = join(directory(t), "data");
       for (const misplaced of [{ database: "ann" }, { listen: "127.0.0.1:0", secret: "s" }]) {
@@ -272,7 +271,8 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
       for (const other of others) await other.close();
       // Together, these would block for five minutes if each waited for its timeout.
       const db = connect(dir, { node: { timeoutMs: 3000 } });
-      for (let i = 0; i < 100; i++) assert.throws(() => db.exec("DELETE FROM t"));
+      // Each must change a page, or it would commit like a read.
+      for (let i = 0; i < 100; i++) assert.throws(() => db.exec("INSERT INTO t VALUES (1)"));
       db.close();
     });
 
@@ -294,7 +294,7 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
   });
 }
 
-test("better-sqlite3: import, subclasses, and a call without new", REAL_DRIVERS, async () => {
+test("better-sqlite3: import, subclasses, and a call without new", async () => {
   const { default: Database, SqliteError } = await import("quorumlite/compat");
   assert.equal(Database, require("quorumlite/compat"));
   class Mine extends Database {}
@@ -306,7 +306,14 @@ test("better-sqlite3: import, subclasses, and a call without new", REAL_DRIVERS,
   for (const db of [mine, called, copy]) db.close().close();
 });
 
-test("node:sqlite: open() after close(), and dispose", REAL_DRIVERS, async (t) => {
+test("node:sqlite: every export is there, and only the database is ours", async () => {
+  const [real, ours] = [require("node:sqlite"), await import("quorumlite/sqlite")];
+  for (const [name, value] of Object.entries(real)) {
+    assert.equal(ours[name], value === real.DatabaseSync ? ours.DatabaseSync : value, name);
+  }
+});
+
+test("node:sqlite: open() after close(), and dispose", async (t) => {
   const { DatabaseSync, StatementSync } = await import("quorumlite/sqlite");
   const [dir, node] = [directory(t), { exclusive: true }];
   const db = new DatabaseSync(dir, { open: false, node });
@@ -336,12 +343,11 @@ function copy(t) {
 
 test("a missing driver is an error that says what to do", async (t) => {
   const cwd = copy(t);
-  const error = async (name) => (await program(`import "${name}"`, [], { cwd })).stderr;
-  assert.match(await error("quorumlite/compat"), /npm install better-sqlite3/);
-  if (!isBuiltin("node:sqlite")) assert.match(await error("quorumlite/sqlite"), /Node\.js 22\.13/);
+  const { stderr } = await program('import "quorumlite/compat"', [], { cwd });
+  assert.match(stderr, /npm install better-sqlite3/);
 });
 
-test("two copies of the package each serve their own nodes", REAL_DRIVERS, async (t) => {
+test("two copies of the package each serve their own nodes", async (t) => {
   const source = `
     const copies = [${DRIVERS["node:sqlite"].ours}, require("quorumlite/sqlite").DatabaseSync];
     for (const [at, Database] of [...copies, ...copies].entries()) {

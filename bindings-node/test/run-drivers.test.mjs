@@ -6,7 +6,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { test } from "node:test";
 import { open } from "quorumlite";
-import { PACKAGE, REAL_DRIVERS, directory, run } from "./support.mjs";
+import { PACKAGE, directory, run } from "./support.mjs";
 
 const RUN = [join(PACKAGE, "dist", "cli.js"), "run", "--database", "app.db", "--"];
 const BETTER_SQLITE3 = createRequire(import.meta.url).resolve("better-sqlite3");
@@ -29,7 +29,7 @@ for (const [name, driver] of [
   ["better-sqlite3", `require(${JSON.stringify(BETTER_SQLITE3)})`],
   ["node:sqlite", `require("node:sqlite").DatabaseSync`],
 ]) {
-  test(`run replicates ${name}, also in workers and child processes`, REAL_DRIVERS, async (t) => {
+  test(`run replicates ${name}, also in workers and child processes`, async (t) => {
     const cwd = directory(t);
     writeFileSync(join(cwd, "main.mjs"), MAIN);
     writeFileSync(join(cwd, "insert.cjs"), insert(driver));
@@ -42,7 +42,7 @@ for (const [name, driver] of [
     assert.equal((await node.query("SELECT * FROM t").finally(() => node.close())).length, 4);
   });
 
-  test(`under run, get of ${name} reports a failed commit`, REAL_DRIVERS, async (t) => {
+  test(`under run, get of ${name} reports a failed commit`, async (t) => {
     const cwd = directory(t);
     const source = `
       const assert = require("node:assert/strict");

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { PACKAGE, directory, run } from "./support.mjs";
-import { nativePath } from "../scripts/platform.mjs";
+import { TSC, nativePath } from "../scripts/platform.mjs";
 
 const MINUTES = 60_000;
 const NPM = process.env.npm_execpath ? [process.execPath, process.env.npm_execpath] : ["npm"];
@@ -128,16 +128,8 @@ test(
     );
     const modules = join(PACKAGE, "node_modules");
     const types = ["--typeRoots", join(modules, "@types"), "--types", "node"];
-    const tsc = [join(modules, "typescript", "lib", "tsc.js"), "--strict", "--noEmit"];
-    const settings = [
-      "--module",
-      "nodenext",
-      "--target",
-      "es2022",
-      "--lib",
-      "es2023,esnext.disposable",
-    ];
-    const args = [...tsc, ...settings, ...types, "c.mts", "d.cts"];
+    const tsc = [TSC, "--strict", "--noEmit", "--module", "nodenext"];
+    const args = [...tsc, ...types, "c.mts", "d.cts"];
     const checked = await run(process.execPath, args, { cwd: dir });
     assert.equal(checked.status, 0, checked.stdout);
   },

@@ -7,12 +7,11 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import { open } from "quorumlite";
 import { TestCluster } from "quorumlite/testing";
 
 /** The folder of the package. */
-export const PACKAGE = dirname(dirname(fileURLToPath(import.meta.url)));
+export const PACKAGE = dirname(import.meta.dirname);
 
 /** A timeout that only a hang exceeds, in milliseconds. */
 export const HANG = 60_000;
@@ -109,8 +108,3 @@ export function needs(missing) {
   if (log) appendFileSync(log, `NOT TESTED: the Node.js tests that need ${missing}\n`);
   return `needs ${missing}`;
 }
-
-const [major, minor] = process.versions.node.split(".").map(Number);
-
-/** Options for a test that needs `node:sqlite`, or the version of better-sqlite3 that is installed here. */
-export const REAL_DRIVERS = { skip: major * 100 + minor < 2213 && "needs Node.js 22.13" };

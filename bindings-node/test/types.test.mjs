@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { TSC } from "../scripts/platform.mjs";
 import { PACKAGE, run } from "./support.mjs";
 
 /** A module with one function for each `@example` in the documentation comments. */
@@ -19,8 +20,7 @@ test("tsc --strict accepts valid code and the examples, and rejects invalid code
   const generated = join(PACKAGE, "test", "types", "examples.mts");
   writeFileSync(generated, examples());
   t.after(() => rmSync(generated));
-  const tsc = join(PACKAGE, "node_modules", "typescript", "lib", "tsc.js");
   const project = join(PACKAGE, "test", "tsconfig.json");
-  const { status, stdout } = await run(process.execPath, [tsc, "--project", project, "--pretty"]);
+  const { status, stdout } = await run(process.execPath, [TSC, "--project", project, "--pretty"]);
   assert.equal(status, 0, stdout);
 });

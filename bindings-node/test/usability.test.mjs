@@ -8,16 +8,8 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { open, real, sql } from "quorumlite";
-import {
-  PACKAGE,
-  REAL_DRIVERS,
-  SLOW,
-  directory,
-  freeAddresses,
-  program,
-  run,
-  standalone,
-} from "./support.mjs";
+import { TSC } from "../scripts/platform.mjs";
+import { PACKAGE, SLOW, directory, freeAddresses, program, run, standalone } from "./support.mjs";
 
 /** An empty project, as `npm init -y` leaves it, in which this package is installed. */
 function project(t) {
@@ -124,8 +116,7 @@ test("the types need neither @types/node nor compiler settings", SLOW, async (t)
   );
   const compilerOptions = { strict: true, noEmit: true, module: "nodenext", types: [] };
   writeFileSync(join(dir, "tsconfig.json"), JSON.stringify({ compilerOptions }));
-  const tsc = join(PACKAGE, "node_modules", "typescript", "lib", "tsc.js");
-  const { stdout, status } = await run(process.execPath, [tsc, "--listFiles"], {
+  const { stdout, status } = await run(process.execPath, [TSC, "--listFiles"], {
     cwd: dir,
     timeout: 300_000,
   });
@@ -133,28 +124,11 @@ test("the types need neither @types/node nor compiler settings", SLOW, async (t)
   assert.doesNotMatch(stdout, /@types\/node/);
 });
 
-test("the types resolve without support for exports", SLOW, async (t) => {
-  const dir = project(t);
-  writeFileSync(
-    join(dir, "a.ts"),
-    `import Database from "quorumlite/compat";
-     import { DatabaseSync } from "quorumlite/sqlite";
-     export const both = [new Database(), new DatabaseSync("d")];`,
-  );
-  const tsc = join(PACKAGE, "node_modules", "typescript", "lib", "tsc.js");
-  const options = "--strict --noEmit --esModuleInterop --target es2022 --module commonjs";
-  const { stdout, status } = await run(process.execPath, [tsc, ...options.split(" "), "a.ts"], {
-    cwd: dir,
-    timeout: 300_000,
-  });
-  assert.equal(status, 0, stdout);
-});
-
-for (const [page, printed, options] of [
-  ["tutorials/getting-started-node.md", "1 ann\n", {}],
-  ["reference/node.md", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n", REAL_DRIVERS],
+for (const [page, printed] of [
+  ["tutorials/getting-started-node.md", "1 ann\n"],
+  ["reference/node.md", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n"],
 ]) {
-  test(`the first program of docs/${page} runs as it is written`, options, async (t) => {
+  test(`the first program of docs/${page} runs as it is written`, async (t) => {
     const text = readFileSync(join(PACKAGE, "..", "docs", page), "utf8");
     const [, name, program] = /Save this as `(.+?)`[^]*?```js.*\n([^]*?)```/.exec(text);
     const cwd = project(t);

@@ -1,22 +1,13 @@
 /** `quorumlite/sqlite`: the module `node:sqlite`, on the database of a node. */
 
-import { isBuiltin } from "node:module";
-import type * as Real from "node:sqlite";
+import * as driver from "node:sqlite";
 import * as check from "./arguments.js";
 import { type FileOptions, NodeFile } from "./node-file.js";
 import { Database } from "./database.js";
 import { firstOfAll, isWriteWithRows } from "./single-row.js";
 
-const driver: typeof Real = isBuiltin("node:sqlite") ? require("node:sqlite") : {};
-if (!driver.DatabaseSync?.prototype.loadExtension) {
-  throw new Error(
-    `quorumlite/sqlite needs node:sqlite of Node.js 22.13 or later, and this is ${process.version}: ` +
-      "upgrade Node.js, or use better-sqlite3 through quorumlite/compat",
-  );
-}
-
 /** The options of `node:sqlite`, and those of the node. */
-export type DatabaseSyncOptions = Real.DatabaseSyncOptions & FileOptions;
+export type DatabaseSyncOptions = driver.DatabaseSyncOptions & FileOptions;
 
 /** A `DatabaseSync` of `node:sqlite` whose commits are replicated. */
 export class DatabaseSync extends driver.DatabaseSync {
@@ -55,10 +46,20 @@ export class DatabaseSync extends driver.DatabaseSync {
     [this.#file, this.#isConnected] = [file, true];
   }
 
-  override prepare(...args: Parameters<Real.DatabaseSync["prepare"]>): Real.StatementSync {
+  override prepare(...args: Parameters<driver.DatabaseSync["prepare"]>): driver.StatementSync {
     const statement = super.prepare(...args);
     if (isWriteWithRows(args[0])) statement.get = firstOfAll;
     return statement;
+  }
+
+  override createTagStore(
+    ...args: Parameters<driver.DatabaseSync["createTagStore"]>
+  ): driver.SQLTagStore {
+    const store = super.createTagStore(...args);
+    const get = store.get.bind(store);
+    store.get = (strings, ...values) =>
+      isWriteWithRows(String(strings)) ? store.all(strings, ...values)[0] : get(strings, ...values);
+    return store;
   }
 
   override close(): void {
@@ -78,20 +79,8 @@ export class DatabaseSync extends driver.DatabaseSync {
   }
 }
 
-// Node.js 22 and its types have no tag store.
-const createTagStore = Reflect.get(driver.DatabaseSync.prototype, "createTagStore");
-if (createTagStore) {
-  Object.assign(DatabaseSync.prototype, {
-    createTagStore(...options: unknown[]) {
-      const store = createTagStore.apply(this, options);
-      const { get } = store;
-      store.get = (strings: TemplateStringsArray, ...values: unknown[]) =>
-        (isWriteWithRows(String(strings)) ? firstOfAll : get).call(store, strings, ...values);
-      return store;
-    },
-  });
-}
-
 export { DatabaseSync as Database };
-export const { StatementSync, backup, constants } = driver;
-export type StatementSync = Real.StatementSync;
+export { StatementSync, StatementSync as Statement, backup, constants } from "node:sqlite";
+/** The class of what `createSession` returns. `@types/node` declares only its instances. */
+export const Session: abstract new () => Session = Reflect.get(driver, "Session");
+export type Session = driver.Session;

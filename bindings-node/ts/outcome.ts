@@ -58,8 +58,7 @@ export async function call<T>(
     throw new AbortError(signal.reason);
   }
   const cancellation = new native.Cancellation();
-  let reject: (reason: AbortError) => void = () => {};
-  const aborted = new Promise<never>((_, r) => (reject = r));
+  const { promise: aborted, reject } = Promise.withResolvers<never>();
   const forget = onAbort(signal, () => {
     cancellation.cancel();
     reject(new AbortError(signal.reason));

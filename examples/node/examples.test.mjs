@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { directory, freeAddresses, run } from "../../bindings-node/test/support.mjs";
 
 // Or a copy of them, in a project that has the package from its tarball.
-const cwd = process.env.EXAMPLES ?? new URL(".", import.meta.url);
+const cwd = process.env.EXAMPLES ?? import.meta.dirname;
 
 test("the queue", async () => {
   const { stdout, stderr } = await run(process.execPath, ["queue.mjs"], { cwd });

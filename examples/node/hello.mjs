@@ -2,13 +2,14 @@
 //
 //   cd examples/node && npm install && node hello.mjs
 
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempDisposableSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { open } from "quorumlite";
 
-const dir = mkdtempSync(join(tmpdir(), "hello-"));
-const node = await open(join(dir, "n1"));
+// Both are released at the end of the program, in reverse order.
+using dir = mkdtempDisposableSync(join(tmpdir(), "hello-"));
+await using node = await open(join(dir.path, "n1"));
 
 await node.execute("CREATE TABLE person(id INTEGER PRIMARY KEY, name TEXT, balance INTEGER)");
 await node.execute("INSERT INTO person(name, balance) VALUES (?, ?)", ["ann", 100]);
@@ -27,5 +28,3 @@ await node.executeBatch([
 for (const { id, name, balance } of await node.query("SELECT * FROM person ORDER BY id")) {
   console.log(`${id} ${name} ${balance}`);
 }
-await node.close();
-rmSync(dir, { recursive: true });

@@ -8,7 +8,7 @@ import { open, sql } from "quorumlite";
 /** A job whose worker has not finished by then is given to another one. */
 const LEASE_SECONDS = 30;
 
-const node = await open(process.argv[2] ?? ":memory:");
+await using node = await open(process.argv[2] ?? ":memory:");
 await node.executeScript(`
   CREATE TABLE IF NOT EXISTS job(
     id INTEGER PRIMARY KEY AUTOINCREMENT, n INTEGER, attempt INTEGER DEFAULT 0, due INTEGER DEFAULT 0);
@@ -48,4 +48,3 @@ await Promise.all([work(), work(), work()]);
 
 const [{ jobs, sum }] = await node.query("SELECT count(*) AS jobs, sum(square) AS sum FROM result");
 console.log(`${jobs} jobs are done, and their squares add up to ${sum}`);
-await node.close();

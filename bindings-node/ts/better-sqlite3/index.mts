@@ -2,5 +2,5 @@
 import Database from "./index.js";
 
 export default Database;
-export const { SqliteError } = Database;
+export const SqliteError: typeof Database.SqliteError = Database.SqliteError;
 export type Options = Database.Options;

@@ -25,7 +25,7 @@ export class QuorumliteAdapter extends SqliteAdapter {
     this.#database = database;
   }
 
-  get supportsMultipleConnections(): boolean {
+  override get supportsMultipleConnections(): boolean {
     return true;
   }
 
