@@ -15,7 +15,7 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 env:
-  RUST: "1.95.0"
+  RUST: "1.100.1"
 
 jobs:
   test:
@@ -24,9 +24,13 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
-        with: { python-version: "3.13" }
+        with: { python-version: "3.15" }
       - uses: actions/setup-node@v5
-        with: { node-version: 22 }
+        with: { node-version: 26 }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: 25 }
+      - uses: stCarolas/setup-maven@v5
+        with: { maven-version: 3.10.3 }
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install "$RUST" --profile minimal --component clippy,rustfmt && rustup default "$RUST"
       # Some tests mount file systems or change the user, and CI allows no test to be skipped.
@@ -37,6 +41,8 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.15" }
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install "$RUST" --profile minimal --component rustfmt && rustup default "$RUST"
       - run: make -k check-workflows check-dependencies check-proto CARGO_FLAGS=--locked
@@ -61,18 +67,18 @@ jobs:
       - uses: actions/checkout@v5
       - if: matrix.python == 'setup-python'
         uses: actions/setup-python@v6
-        with: { python-version: "3.13" }
+        with: { python-version: "3.15" }
       - if: matrix.python == 'pyenv'
         run: |
           brew install pyenv
-          PYTHON_BUILD_SKIP_HOMEBREW=1 pyenv install 3.13
-          bin=$(pyenv prefix 3.13)/bin
+          PYTHON_BUILD_SKIP_HOMEBREW=1 pyenv install 3.15
+          bin=$(pyenv prefix 3.15)/bin
           echo "$bin" >>"$GITHUB_PATH"
           otool -L "$("$bin/python" -c 'import _sqlite3; print(_sqlite3.__file__)')" | grep /usr/lib/libsqlite3.dylib
       - uses: actions/setup-node@v5
-        with: { node-version: 24 }
+        with: { node-version: 26 }
       - uses: actions/setup-java@v5
-        with: { distribution: temurin, java-version: 17 }
+        with: { distribution: temurin, java-version: 25 }
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
       - run: |
           python -m pip install ./bindings-python pytest apsw

@@ -14,7 +14,7 @@ defaults:
     shell: bash
 
 env:
-  RUST: "1.95.0"
+  RUST: "1.100.1"
   MACOSX_DEPLOYMENT_TARGET: "11.0"
   # For the pom of the AAR.
   QUORUMLITE_URL: ${{ github.server_url }}/${{ github.repository }}
@@ -24,6 +24,12 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.15" }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: 25 }
+      - uses: stCarolas/setup-maven@v5
+        with: { maven-version: 3.10.3 }
       - run: rustup toolchain install "$RUST" --profile minimal --component clippy,rust-src && rustup default "$RUST"
       - run: mkdir -p ~/.m2 && printenv MAVEN_SETTINGS >~/.m2/settings.xml
         env:
@@ -65,7 +71,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
-        with: { python-version: "3.13" }
+        with: { python-version: "3.15" }
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
       - run: bindings-uniffi/swift/xcframework.sh
       - working-directory: bindings-uniffi/swift

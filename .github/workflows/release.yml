@@ -18,7 +18,7 @@ defaults:
 
 env:
   # Reproducible builds need this exact compiler, and cargo must package the crates again byte for byte.
-  RUST: "1.95.0"
+  RUST: "1.100.1"
   QUORUMLITE_URL: ${{ github.server_url }}/${{ github.repository }}
   PYTHONUTF8: "1"
 
@@ -29,8 +29,10 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.15" }
       - if: github.event_name == 'push'
-        run: python3 tools/packaging/release_check.py --tag "$GITHUB_REF_NAME"
+        run: python tools/packaging/release_check.py --tag "$GITHUB_REF_NAME"
 
   mobile:
     needs: version
@@ -46,13 +48,17 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: |
-            3.14t
-            3.13
+            3.15t
+            3.15
       - uses: actions/setup-node@v5
-        with: { node-version: 24 }
+        with: { node-version: 26 }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: 25 }
+      - uses: stCarolas/setup-maven@v5
+        with: { maven-version: 3.10.3 }
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install "$RUST" --profile minimal --component rust-src && rustup default "$RUST"
-      - run: sudo apt-get update && sudo apt-get install -y gcc-mingw-w64-x86-64 maven
+      - run: sudo apt-get update && sudo apt-get install -y gcc-mingw-w64-x86-64
       - run: mkdir -p ~/.m2 && printenv MAVEN_SETTINGS >~/.m2/settings.xml
         env:
           MAVEN_SETTINGS: ${{ vars.MAVEN_SETTINGS }}
@@ -97,13 +103,17 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: |
-            3.14t
-            3.13
+            3.15t
+            3.15
       - uses: actions/setup-node@v5
-        with: { node-version: 22 }
+        with: { node-version: 26 }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: 25 }
+      - uses: stCarolas/setup-maven@v5
+        with: { maven-version: 3.10.3 }
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
-      - run: sudo apt-get update && sudo apt-get install -y debian-archive-keyring maven mmdebstrap qemu-user-static wine
+      - run: sudo apt-get update && sudo apt-get install -y debian-archive-keyring mmdebstrap qemu-user-static wine
       - uses: actions/download-artifact@v4
         with: { name: dist, path: dist }
       - run: python tools/packaging/checksums.py dist ${{ needs.packages.outputs.digest }}
@@ -121,11 +131,13 @@ jobs:
       - run: git config --global core.autocrlf false
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
-        with: { python-version: "3.13" }
+        with: { python-version: "3.15" }
       - uses: actions/setup-node@v5
-        with: { node-version: 22 }
+        with: { node-version: 26 }
       - uses: actions/setup-java@v5
-        with: { distribution: temurin, java-version: 17 }
+        with: { distribution: temurin, java-version: 25 }
+      - uses: stCarolas/setup-maven@v5
+        with: { maven-version: 3.10.3 }
       - uses: actions/download-artifact@v4
         with: { name: dist, path: dist }
       - run: python tools/packaging/checksums.py dist ${{ needs.packages.outputs.digest }}
@@ -146,14 +158,23 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.15" }
       - uses: actions/download-artifact@v4
         with: { name: dist, path: dist }
-      - run: python3 tools/packaging/checksums.py dist ${{ needs.packages.outputs.digest }}
+      - run: python tools/packaging/checksums.py dist ${{ needs.packages.outputs.digest }}
       # GitHub's actions do not run in an Alpine container on ARM.
       - run: |
-          docker run --init --volume "$PWD:/quorumlite" --workdir /quorumlite alpine:3.22 sh -ec '
-            apk add python3 nodejs npm openjdk17-jdk maven
-            python3 tools/packaging/host_check.py'
+          docker build --tag runtimes - <<'END'
+          FROM maven:3.10-eclipse-temurin-25-alpine AS jvm
+          FROM python:3.15-alpine
+          RUN apk add bash libstdc++
+          COPY --from=node:26-alpine /usr/local /usr/local
+          COPY --from=jvm /opt/java/openjdk /opt/jdk
+          COPY --from=jvm /usr/share/maven /opt/maven
+          ENV PATH=/opt/jdk/bin:/opt/maven/bin:$PATH
+          END
+          docker run --init --volume "$PWD:/quorumlite" --workdir /quorumlite runtimes python tools/packaging/host_check.py
 
   rehearsal:
     needs: packages
@@ -162,9 +183,9 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
-        with: { python-version: "3.13" }
+        with: { python-version: "3.15" }
       - uses: actions/setup-node@v5
-        with: { node-version: 24 }
+        with: { node-version: 26 }
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
       - uses: actions/download-artifact@v4
         with: { name: dist, path: dist }
@@ -188,10 +209,10 @@ jobs:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
       - uses: actions/setup-python@v6
-        with: { python-version: "3.13" }
+        with: { python-version: "3.15" }
       # Its npm is recent enough for trusted publishing (11.5.1).
       - uses: actions/setup-node@v5
-        with: { node-version: 24, package-manager-cache: false }
+        with: { node-version: 26, package-manager-cache: false }
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
       - uses: actions/download-artifact@v4
         with: { name: dist, path: dist }

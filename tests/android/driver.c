@@ -56,14 +56,14 @@ static struct buffer from_hex(const char *text) {
     struct buffer buffer = allocate(strlen(text) / 2);
     for (uint64_t i = 0; i < buffer.length; i++) {
         char digits[] = {text[2 * i], text[2 * i + 1], '\0'};
-        buffer.data[i] = strtoul(digits, NULL, 16);
+        buffer.data[i] = strtoul(digits, nullptr, 16);
     }
     return buffer;
 }
 
 static void parse(char *line, struct request *request) {
     request->kind = strsep(&line, " ");
-    request->function = (void *)strtoul(strsep(&line, " "), NULL, 10);
+    request->function = (void *)strtoul(strsep(&line, " "), nullptr, 10);
     int count = 0;
     for (; line; count++) {
         if (count == MAX_ARGUMENTS) abort();
@@ -72,7 +72,7 @@ static void parse(char *line, struct request *request) {
             request->buffers[count] = from_hex(argument + 1);
             request->words[count] = (uint64_t)&request->buffers[count];
         } else {
-            request->words[count] = strtoul(argument, NULL, 10);
+            request->words[count] = strtoul(argument, nullptr, 10);
         }
     }
     request->words[count] = (uint64_t)&request->status;
@@ -131,7 +131,7 @@ static struct buffer exchange(struct request *request) {
     void *env = functions;
     struct buffer *(*method)(void *, void *, uint64_t, struct buffer *, int32_t) = request->function;
     struct buffer *bytes = &request->buffers[1];
-    struct buffer *reply = method(&env, NULL, request->words[0], bytes, bytes->length);
+    struct buffer *reply = method(&env, nullptr, request->words[0], bytes, bytes->length);
     release(*bytes);
     return *reply;
 }
@@ -139,7 +139,7 @@ static struct buffer exchange(struct request *request) {
 // ---- A function for the test to call
 
 // The library's C code gets the same `assert` from bionic.h.
-void fail_assertion(void) { assert(!"the test asked for this"); }
+void fail_assertion() { assert(!"the test asked for this"); }
 
 // ---- The loop
 
@@ -153,9 +153,9 @@ static void reply(struct status status, struct buffer result) {
     release(status.error);
 }
 
-int main(void) {
+int main() {
     sem_init(&future_has_answered, 0, 0);
-    char *line = NULL;
+    char *line = nullptr;
     size_t capacity = 0;
     while (getline(&line, &capacity, stdin) > 0) {
         struct request request = {0};

@@ -12,7 +12,7 @@ enum { MAX_LIBRARIES = 8, SYS_GETTID = 178 };
 // loader.py stores the address of each library here. libc is the first, and a null pointer ends them.
 char *loaded_libraries[MAX_LIBRARIES + 1];
 
-int main(void);
+int main();
 
 static struct dl_phdr_info describe(char *library) {
     const Elf64_Ehdr *header = (Elf64_Ehdr *)library;
@@ -38,11 +38,11 @@ int dl_iterate_phdr(int (*visit)(struct dl_phdr_info *, size_t, void *), void *d
 
 // Nothing can be loaded or looked up later. libc then does without netd's client and its debugging
 // allocator, and our library without getrandom, which Android 8.0 lacks too.
-void *dlopen(const char *path, int flags) { return NULL; }
-void *dlsym(void *library, const char *name) { return NULL; }
+void *dlopen(const char *path, int flags) { return nullptr; }
+void *dlsym(void *library, const char *name) { return nullptr; }
 int dladdr(const void *address, void *info) { return 0; }
 int dlclose(void *library) { return 0; }
-char *dlerror(void) { return "the test's linker loads nothing at run time"; }
+char *dlerror() { return "the test's linker loads nothing at run time"; }
 
 // ---- Functions that our library imports, and that bionic gained after Android 6
 
@@ -51,10 +51,10 @@ static _Noreturn void unavailable(const char *name) {
     abort();
 }
 
-void getifaddrs(void) { unavailable(__func__); }
-void freeifaddrs(void) { unavailable(__func__); }
-void getgrgid_r(void) { unavailable(__func__); }
-void getgrnam_r(void) { unavailable(__func__); }
+void getifaddrs() { unavailable(__func__); }
+void freeifaddrs() { unavailable(__func__); }
+void getgrgid_r() { unavailable(__func__); }
+void getgrnam_r() { unavailable(__func__); }
 
 // ---- Starting the process
 
@@ -83,7 +83,7 @@ static void run_constructors(char *library) {
     size_t count = dynamic_entry(library, DT_INIT_ARRAYSZ) / sizeof(constructor);
     for (size_t i = 0; i < count; i++) {
         // The startup files of Android mark the ends of the array with these values.
-        if (constructors[i] == NULL || constructors[i] == (constructor)-1) continue;
+        if (constructors[i] == nullptr || constructors[i] == (constructor)-1) continue;
         constructors[i](process.count, process.arguments, process.environment);
     }
 }
@@ -99,14 +99,14 @@ static void read_process(char **stack) {
 }
 
 // libc's own `syscall` cannot be used before the thread has a place for errno.
-static pid_t kernel_thread_id(void) {
+static pid_t kernel_thread_id() {
     register long number __asm__("x8") = SYS_GETTID;
     register long result __asm__("x0");
     __asm__ volatile("svc 0" : "=r"(result) : "r"(number));
     return result;
 }
 
-static void register_first_thread(void) {
+static void register_first_thread() {
     // bionic's pthread_internal_t, with ample room for the fields that may stay zero.
     static struct {
         void *next, *previous;
@@ -132,13 +132,13 @@ static void *run_program(void *unused) {
 
 // The first thread is only complete enough to initialize libc. The program gets one that bionic has
 // made, with the default stack of 1 MB, which is also that of a thread in ART.
-__attribute__((used)) static void start(char **stack) {
+[[gnu::used]] static void start(char **stack) {
     read_process(stack);
     register_first_thread();
     run_constructors(loaded_libraries[0]);
     pthread_t thread;
-    if (pthread_create(&thread, NULL, run_program, NULL) == 0) pthread_join(thread, NULL);
+    if (pthread_create(&thread, nullptr, run_program, nullptr) == 0) pthread_join(thread, nullptr);
     abort();
 }
 
-__attribute__((naked)) void _start(void) { __asm__("mov x0, sp; b start"); }
+[[gnu::naked]] void _start() { __asm__("mov x0, sp; b start"); }

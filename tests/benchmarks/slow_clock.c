@@ -13,13 +13,13 @@
 static long (*real_syscall)(long, ...);
 static long start;
 
-static long real_now(void) {
+static long real_now() {
     struct timespec now;
     real_syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &now);
     return now.tv_sec * SECOND + now.tv_nsec;
 }
 
-__attribute__((constructor)) static void begin(void) {
+[[gnu::constructor]] static void begin() {
     if (real_syscall) return;
     real_syscall = dlsym(RTLD_NEXT, "syscall");
     start = real_now();

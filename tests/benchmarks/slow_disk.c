@@ -10,13 +10,13 @@
 
 static struct timespec delay;
 
-__attribute__((constructor)) static void read_delay(void) {
+[[gnu::constructor]] static void read_delay() {
     const char *text = getenv("SYNC_DELAY_US");
     long us = text ? atol(text) : 0;
     delay = (struct timespec){us / 1000000, us % 1000000 * 1000};
 }
 
-static void wait_for_disk(void) {
+static void wait_for_disk() {
     struct timespec left = delay;
     while (clock_nanosleep(CLOCK_MONOTONIC, 0, &left, &left) == EINTR) {
     }

@@ -107,8 +107,8 @@ impl Header {
             self.first_needed,
             self.state_end,
         ];
-        for (slot, field) in out[16..].chunks_exact_mut(8).zip(fields) {
-            slot.copy_from_slice(&field.to_le_bytes());
+        for (slot, field) in out[16..].as_chunks_mut().0.iter_mut().zip(fields) {
+            *slot = field.to_le_bytes();
         }
         let crc = crc32c::crc32c(&out[12..]);
         out[8..12].copy_from_slice(&crc.to_le_bytes());

@@ -65,7 +65,7 @@ fn child_node() {
 }
 
 async fn write(node: Node, writer: String, first: i64) {
-    for seq in first.. {
+    for seq in first..=i64::MAX {
         println!("try {writer} {seq}");
         let ballast = vec![seq as u8; if seq % 50 == 7 { 100_000 } else { 300 }];
         let sql = "INSERT INTO ledger VALUES (?, ?, ?)";

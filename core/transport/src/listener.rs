@@ -166,7 +166,7 @@ pub(super) async fn accept_loop<F, S>(
     const MAX_ABORTED: u32 = 64;
     let mut failures = 0_u32;
     let mut aborted = 0;
-    for accepted in 1_usize.. {
+    for accepted in 1..=usize::MAX {
         if accepted % ACCEPT_BATCH == 0 {
             tokio::task::yield_now().await;
         }

@@ -212,9 +212,9 @@ impl PrivateWal {
 
     fn transaction_ending_at(&self, last: usize, page_size: u32) -> Frames {
         let mut offsets = BTreeMap::new();
-        for frame in self.earlier_frames..=last {
+        for (frame, number) in self.numbers[..=last].iter().enumerate().skip(self.earlier_frames) {
             let start = HEADER + frame as u64 * frame_size(page_size);
-            offsets.insert(self.numbers[frame], start + FRAME_HEADER as u64);
+            offsets.insert(*number, start + FRAME_HEADER as u64);
         }
         Frames { offsets, page_count: self.page_count, last: last as u32 + 1 }
     }

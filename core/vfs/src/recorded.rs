@@ -58,6 +58,6 @@ pub(crate) fn next_tick() -> u64 {
         // After the clock was set back by more than a second, follow it.
         let next =
             |last: u64| if last.abs_diff(now) > ticks(1_000_000) { now } else { now.max(last + 1) };
-        LAST.fetch_update(Relaxed, Relaxed, |last| Some(next(last))).map_or(now, next)
+        next(LAST.update(Relaxed, Relaxed, next))
     })
 }

@@ -10,7 +10,7 @@
 
 static const char *flag_path = "";
 
-__attribute__((constructor)) static void read_flag_path(void) {
+[[gnu::constructor]] static void read_flag_path() {
     flag_path = getenv("HUNG_DISK_FLAG") ?: "";
 }
 

@@ -46,7 +46,7 @@ impl Dqlite {
     pub async fn open(program: &Path, dir: &Path, ports: &[u16]) -> Result<Dqlite> {
         let mut servers = Servers::default();
         let mut addresses: Vec<String> = Vec::new();
-        for pair in ports.chunks_exact(2) {
+        for pair in ports.as_chunks::<2>().0 {
             let [api, address] = [pair[0], pair[1]].map(|port| format!("127.0.0.1:{port}"));
             let mut command = Command::new(program);
             command.args(["--api", &api, "--db", &address, "--dir"]).arg(dir);

@@ -47,7 +47,7 @@ impl Rqlite {
     ) -> Result<Rqlite> {
         let mut servers = Servers::default();
         let mut addresses = Vec::new();
-        for (number, pair) in ports.chunks_exact(2).enumerate() {
+        for (number, pair) in ports.as_chunks::<2>().0.iter().enumerate() {
             let address = format!("127.0.0.1:{}", pair[0]);
             let mut command = Command::new(program);
             command.args(["-node-id", &number.to_string(), "-http-addr", &address]);

@@ -149,7 +149,7 @@ impl Folders {
 
     /// Without `--files`, looks for files that would need it until the result is dropped.
     pub async fn watch_other_files(&self) -> Option<mpsc::Sender<()>> {
-        let mount = Some(self.mount.clone()).filter(|_| self.selection.is_none())?;
+        let mount = self.selection.is_none().then(|| self.mount.clone())?;
         let watcher = spawn_blocking(move || OtherFiles::watch(mount.places())).await.ok()??;
         let (stop, stopped) = mpsc::channel();
         spawn_blocking(move || watcher.run(&stopped));

@@ -135,7 +135,7 @@ impl Checker {
         _ = self.context.on_store(|store| store.kept().find_earlier()).await;
         let has_places = !self.context.store.places().is_empty();
         let mut next_scan = env::now();
-        for round in 0_usize.. {
+        for round in 0..=usize::MAX {
             self.pause(CHECK_INTERVAL).await;
             let includes_idle =
                 round.is_multiple_of(1 + self.context.store.known_databases() / IDLE_PER_CHECK);

@@ -126,7 +126,7 @@ impl Guesses {
         let now = self.now();
         let log_at = &self.log_at[usize::from(is_limited)];
         let next = |at| (at <= now).then_some(now + LOG_INTERVAL_MS);
-        if log_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok() {
+        if log_at.try_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok() {
             let user = user.map_or("(unknown)", |user| &user.name);
             tracing::warn!(%client, user, "{message}");
         }

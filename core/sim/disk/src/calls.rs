@@ -3,7 +3,7 @@
 //! recorded and can be made to fail.
 
 use std::collections::HashMap;
-use std::ffi::{CStr, OsStr, c_char, c_int, c_long, c_void};
+use std::ffi::{CStr, OsStr, VaList, c_char, c_int, c_long, c_void};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -450,39 +450,43 @@ fn removed(state: &mut State, path: PathBuf) {
     state.ops.push(Op::Remove(path));
 }
 
+/// The mode among the variable arguments of `open`, which has one only if it may create a file.
+///
+/// # Safety
+/// `flags` and `rest` are the arguments of one call of `open` or `openat`.
+unsafe fn mode_of(flags: c_int, mut rest: VaList) -> mode_t {
+    let creates = flags & libc::O_CREAT != 0 || flags & libc::O_TMPFILE == libc::O_TMPFILE;
+    // SAFETY: with these flags, the caller has passed a mode.
+    if creates { unsafe { rest.next_arg() } } else { 0 }
+}
+
 // ---- the calls ---------------------------------------------------------------------------------
 //
 // SAFETY of all: each has the signature of the C library's function of its name and hands the
-// caller's own arguments to the system call behind it. (`open` takes its mode as a variable
-// argument; on the platforms that this is built for it is passed in the same place.)
+// caller's own arguments to the system call behind it.
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn open(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
+unsafe extern "C" fn open(path: *const c_char, flags: c_int, rest: ...) -> c_int {
     // SAFETY: see above.
-    unsafe { open_file(libc::AT_FDCWD, path, flags, mode) }
+    unsafe { open_file(libc::AT_FDCWD, path, flags, mode_of(flags, rest)) }
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
+unsafe extern "C" fn open64(path: *const c_char, flags: c_int, rest: ...) -> c_int {
     // SAFETY: see above.
-    unsafe { open_file(libc::AT_FDCWD, path, flags, mode) }
+    unsafe { open_file(libc::AT_FDCWD, path, flags, mode_of(flags, rest)) }
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn openat(dir: c_int, path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
+unsafe extern "C" fn openat(dir: c_int, path: *const c_char, flags: c_int, rest: ...) -> c_int {
     // SAFETY: see above.
-    unsafe { open_file(dir, path, flags, mode) }
+    unsafe { open_file(dir, path, flags, mode_of(flags, rest)) }
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn openat64(
-    dir: c_int,
-    path: *const c_char,
-    flags: c_int,
-    mode: mode_t,
-) -> c_int {
+unsafe extern "C" fn openat64(dir: c_int, path: *const c_char, flags: c_int, rest: ...) -> c_int {
     // SAFETY: see above.
-    unsafe { open_file(dir, path, flags, mode) }
+    unsafe { open_file(dir, path, flags, mode_of(flags, rest)) }
 }
 
 #[unsafe(no_mangle)]

@@ -162,7 +162,7 @@ fn control(state: &mut State, sql: &str, default: TransactionMode, limits: &Limi
     if let Some(Control::Rollback | Control::Commit) = control
         && let Some(error) = state.check().err().or_else(|| state.failed_commit.take())
     {
-        let error = Some(error).filter(|_| control == Some(Control::Commit));
+        let error = (control == Some(Control::Commit)).then_some(error);
         state.failure = None;
         state.failed_commit = error.clone();
         return error.map_or(Ok(()), Err);
