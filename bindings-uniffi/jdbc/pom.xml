@@ -15,7 +15,6 @@
 
   <properties>
     <quorumlite.module>io.quorumlite.jdbc</quorumlite.module>
-    <argLine>-Xmx256m -XX:TieredStopAtLevel=1</argLine>
   </properties>
 
   <dependencies>

@@ -36,14 +36,11 @@
 
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <kotlin.version>2.4.21</kotlin.version>
-    <!-- The oldest Kotlin that can use the jar. It must be able to read these three libraries as well. -->
-    <kotlin.oldest>2.0</kotlin.oldest>
-    <stdlib.version>2.0.21</stdlib.version>
-    <coroutines.version>1.9.0</coroutines.version>
-    <serialization.version>1.7.3</serialization.version>
+    <kotlin.version>2.5.0</kotlin.version>
+    <coroutines.version>1.11.0</coroutines.version>
+    <serialization.version>1.13.0</serialization.version>
     <jna.version>5.19.1</jna.version>
-    <junit.version>5.14.4</junit.version>
+    <junit.version>6.1.3</junit.version>
     <quorumlite.opens>300</quorumlite.opens>
     <quorumlite.calls>20000</quorumlite.calls>
     <!-- debug builds the native library faster, for work on this package. -->
@@ -52,7 +49,12 @@
     <quorumlite.url>https://quorumlite.example</quorumlite.url>
     <quorumlite.scm>https://quorumlite.example/quorumlite.git</quorumlite.scm>
     <quorumlite.target>${project.basedir}/target</quorumlite.target>
-    <maven.compiler.release>11</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
+    <!--
+      These classes, and the drivers for Room and SQLDelight, also run on Android, whose tools support Java 17.
+      They may call only what Android 8.0 has. `make package-check-mobile` checks that for this library.
+    -->
+    <android.release>17</android.release>
     <!-- No compiler process that outlives the build. -->
     <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
   </properties>
@@ -61,7 +63,7 @@
     <dependency>
       <groupId>org.jetbrains.kotlin</groupId>
       <artifactId>kotlin-stdlib</artifactId>
-      <version>${stdlib.version}</version>
+      <version>${kotlin.version}</version>
     </dependency>
     <dependency>
       <groupId>org.jetbrains.kotlinx</groupId>
@@ -90,7 +92,7 @@
     <dependency>
       <groupId>org.xerial</groupId>
       <artifactId>sqlite-jdbc</artifactId>
-      <version>3.49.1.0</version>
+      <version>3.55.0.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -103,7 +105,7 @@
     <dependency>
       <groupId>org.checkerframework</groupId>
       <artifactId>checker-qual</artifactId>
-      <version>3.53.0</version>
+      <version>4.5.0</version>
       <scope>test</scope>
     </dependency>
   </dependencies>
@@ -127,9 +129,31 @@
     </resources>
     <plugins>
       <plugin>
+        <groupId>org.apache.maven.plugins</groupId>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+            <configuration>
+              <rules>
+                <requireJavaVersion>
+                  <version>25</version>
+                </requireJavaVersion>
+                <requireMavenVersion>
+                  <version>3.10</version>
+                </requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>exec-maven-plugin</artifactId>
-        <version>3.6.4</version>
+        <version>3.8.1</version>
         <executions>
           <execution>
             <id>native</id>
@@ -152,16 +176,6 @@
         <groupId>org.jetbrains.kotlin</groupId>
         <artifactId>kotlin-maven-plugin</artifactId>
         <version>${kotlin.version}</version>
-        <configuration>
-          <jvmTarget>11</jvmTarget>
-          <languageVersion>${kotlin.oldest}</languageVersion>
-          <apiVersion>${kotlin.oldest}</apiVersion>
-          <args>
-            <arg>-Xsuppress-version-warnings</arg>
-            <!-- Nothing of a later JDK's library, whichever one builds. -->
-            <arg>-Xjdk-release=11</arg>
-          </args>
-        </configuration>
         <executions>
           <execution>
             <id>compile</id>
@@ -170,6 +184,10 @@
               <goal>compile</goal>
             </goals>
             <configuration>
+              <jvmTarget>${android.release}</jvmTarget>
+              <jdkRelease>${android.release}</jdkRelease>
+              <!-- Spring Boot 4.2 replaces kotlin-stdlib with this version. -->
+              <apiVersion>2.4</apiVersion>
               <sourceDirs>
                 <sourceDir>${project.basedir}/src/main/kotlin</sourceDir>
                 <sourceDir>${project.build.directory}/uniffi/kotlin</sourceDir>
@@ -183,8 +201,8 @@
               <goal>test-compile</goal>
             </goals>
             <configuration>
+              <jvmTarget>${maven.compiler.release}</jvmTarget>
               <args>
-                <arg>-Xsuppress-version-warnings</arg>
                 <arg>-Werror</arg>
               </args>
               <compilerPlugins>
@@ -204,7 +222,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.14.0</version>
+        <version>3.16.0</version>
         <executions>
           <execution>
             <id>default-compile</id>
@@ -227,15 +245,15 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.1</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.5.4</version>
+        <version>3.7.0</version>
         <configuration>
           <trimStackTrace>false</trimStackTrace>
-          <argLine>-Xmx512m -XX:TieredStopAtLevel=1</argLine>
+          <argLine>--enable-native-access=ALL-UNNAMED -Xmx512m -XX:TieredStopAtLevel=1</argLine>
           <systemPropertyVariables>
             <quorumlite.repository>${project.basedir}/../..</quorumlite.repository>
             <quorumlite.opens>${quorumlite.opens}</quorumlite.opens>
@@ -246,7 +264,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-jar-plugin</artifactId>
-        <version>3.4.2</version>
+        <version>3.5.1</version>
         <configuration>
           <archive>
             <addMavenDescriptor>false</addMavenDescriptor>
@@ -271,12 +289,12 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-install-plugin</artifactId>
-        <version>3.1.4</version>
+        <version>3.2.0</version>
       </plugin>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-deploy-plugin</artifactId>
-        <version>3.1.4</version>
+        <version>3.2.0</version>
       </plugin>
     </plugins>
   </build>
@@ -295,7 +313,7 @@
           <plugin>
             <groupId>org.codehaus.mojo</groupId>
             <artifactId>flatten-maven-plugin</artifactId>
-            <version>1.7.3</version>
+            <version>1.10.2</version>
             <executions>
               <execution>
                 <phase>process-resources</phase>

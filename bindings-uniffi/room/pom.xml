@@ -15,7 +15,6 @@
 
   <properties>
     <quorumlite.module>io.quorumlite.room</quorumlite.module>
-    <argLine>-Xmx256m -XX:TieredStopAtLevel=1</argLine>
   </properties>
 
   <dependencies>
@@ -29,7 +28,7 @@
     <dependency>
       <groupId>org.jetbrains.kotlin</groupId>
       <artifactId>kotlin-stdlib</artifactId>
-      <version>2.1.20</version>
+      <version>${kotlin.version}</version>
     </dependency>
     <dependency>
       <groupId>androidx.room3</groupId>

@@ -15,19 +15,18 @@
 
   <properties>
     <quorumlite.module>io.quorumlite.sqldelight</quorumlite.module>
-    <argLine>-Xmx256m -XX:TieredStopAtLevel=1</argLine>
   </properties>
 
   <dependencies>
     <dependency>
       <groupId>app.cash.sqldelight</groupId>
       <artifactId>runtime-jvm</artifactId>
-      <version>2.3.2</version>
+      <version>2.4.1</version>
     </dependency>
     <dependency>
       <groupId>org.jetbrains.kotlin</groupId>
       <artifactId>kotlin-stdlib</artifactId>
-      <version>2.3.10</version>
+      <version>${kotlin.version}</version>
     </dependency>
   </dependencies>
 

@@ -10,7 +10,7 @@
 
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <kotlin.version>2.4.21</kotlin.version>
+    <kotlin.version>2.5.0</kotlin.version>
     <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
     <main>HelloKt</main>
   </properties>
@@ -29,7 +29,7 @@
     <dependency>
       <groupId>org.jetbrains.kotlinx</groupId>
       <artifactId>kotlinx-serialization-core-jvm</artifactId>
-      <version>1.7.3</version>
+      <version>1.13.0</version>
     </dependency>
   </dependencies>
 
@@ -41,7 +41,7 @@
         <artifactId>kotlin-maven-plugin</artifactId>
         <version>${kotlin.version}</version>
         <configuration>
-          <jvmTarget>11</jvmTarget>
+          <jvmTarget>25</jvmTarget>
           <compilerPlugins>
             <plugin>kotlinx-serialization</plugin>
           </compilerPlugins>
@@ -66,9 +66,10 @@
       <plugin>
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>exec-maven-plugin</artifactId>
-        <version>3.6.4</version>
+        <version>3.8.1</version>
         <configuration>
-          <mainClass>${main}</mainClass>
+          <executable>${java.home}/bin/java</executable>
+          <commandlineArgs>--enable-native-access=ALL-UNNAMED -classpath %classpath ${main}</commandlineArgs>
         </configuration>
       </plugin>
     </plugins>

@@ -2,7 +2,7 @@
 # Follows docs/tutorials/getting-started-kotlin.md word for word, in a project outside of the repository, with the package from a
 # folder that is a Maven repository. Needs a JDK and Maven, and no other compiler.
 #   fresh.sh REPOSITORY
-# MAVEN_ARGS_EXTRA has further arguments for Maven: -o -Dmaven.repo.local=..., or -Dkotlin.version=2.0.21.
+# MAVEN_ARGS_EXTRA has further arguments for Maven, such as -o -Dmaven.repo.local=FOLDER.
 set -eu
 packages=$(cd "$1" && pwd)
 here=$(cd "$(dirname "$0")" && pwd)
@@ -62,6 +62,7 @@ typed() {
 path='target/classes:target/dependency/*'
 
 prints "1 ann" -- typed run
-cluster java -cp "$path" ClusterKt
-prints "2 1 false" "1 ann" "2 ann" "2 people" "INSERT tea" "70 [{id=1, name=ann}, {id=2, name=ann}]" -- java -cp "$path" FragmentsKt
+cluster java --enable-native-access=ALL-UNNAMED -cp "$path" ClusterKt
+prints "2 1 false" "1 ann" "2 ann" "2 people" "INSERT tea" "70 [{id=1, name=ann}, {id=2, name=ann}]" -- \
+    java --enable-native-access=ALL-UNNAMED -cp "$path" FragmentsKt
 prints "70 left" "ann 70" SQLITE_CONSTRAINT_PRIMARYKEY -- typed run-java

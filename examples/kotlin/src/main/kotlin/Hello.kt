@@ -1,6 +1,6 @@
 // The same small program in every language: a standalone node, a table, a batch, a query.
 //
-//   (cd bindings-uniffi/kotlin && mvn install -DskipTests) && cd examples/kotlin && mvn -q compile exec:java
+//   (cd bindings-uniffi/kotlin && mvn install -DskipTests) && cd examples/kotlin && mvn -q compile exec:exec
 
 import io.quorumlite.Quorumlite
 import io.quorumlite.Statement

@@ -73,7 +73,7 @@ internal fun loadLibrary() {
  * `java.io.tmpdir`. If this fails, opening such a node says what to do.
  */
 private fun exportTemporaryFolder() {
-    runCatching {
+    val _ = runCatching {
         Class.forName("android.system.Os")
             .getMethod("setenv", String::class.java, String::class.java, Boolean::class.javaPrimitiveType)
             .invoke(null, "TMPDIR", System.getProperty("java.io.tmpdir"), false)
@@ -103,7 +103,9 @@ private fun loadFromJar(resource: String) {
     } finally {
         // Delete now, as a killed process cannot. Windows cannot delete a loaded library: the
         // marker file makes JNA delete it at a later start.
-        if (isCopy && !file.delete()) runCatching { File("$file.x").createNewFile() }
+        if (isCopy && !file.delete()) {
+            val _ = runCatching { File("$file.x").createNewFile() }
+        }
     }
 }
 

@@ -267,7 +267,7 @@ private fun show(thing: List<Any?>): String =
     thing
         .joinToString(prefix = "[", postfix = "]") {
             when (it) {
-                is ByteArray -> it.joinToString("", "x:") { b -> "%02x".format(b) }
+                is ByteArray -> "x:${it.toHexString()}"
                 is List<*> -> show(it)
                 null -> "null"
                 else -> "${it.javaClass.simpleName}:$it"

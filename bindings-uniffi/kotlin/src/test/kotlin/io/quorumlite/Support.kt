@@ -114,7 +114,7 @@ internal data class ProcessResult(val status: Int, val output: String)
 internal fun jvm(main: String, vararg args: String, options: List<String> = emptyList()): ProcessBuilder {
     val java = Path.of(System.getProperty("java.home"), "bin", "java").toString()
     val path = System.getProperty("java.class.path")
-    return ProcessBuilder(listOf(java, "-Xmx256m") + options + listOf("-cp", path, main) + args)
+    return ProcessBuilder(listOf(java, "--enable-native-access=ALL-UNNAMED", "-Xmx256m") + options + listOf("-cp", path, main) + args)
 }
 
 /** Runs a process to its end. */

@@ -101,7 +101,7 @@ internal class TypesTest {
                 )
             for ((stored, read) in misfits) {
                 val row = node.query("SELECT ? AS odd", listOf(stored))[0]
-                assertMismatch("odd") { read(row) }
+                assertMismatch("odd") { val _ = read(row) }
             }
         }
     }

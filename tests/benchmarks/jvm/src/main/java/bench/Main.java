@@ -15,7 +15,7 @@ public final class Main {
     /** Microseconds for each operation: the inverse of the throughput of all threads. */
     private static final Map<String, Double> times = new HashMap<>();
 
-    public static void main(String[] args) throws Exception {
+    static void main(String[] args) throws Exception {
         double scale = args.length > 0 ? Double.parseDouble(args[0]) : 1;
         TimeValue iteration = TimeValue.milliseconds((long) (1000 * scale));
         // With synchronized iterations, threads keep writing until one that starves in SQLite has had its turn.
@@ -26,7 +26,7 @@ public final class Main {
             double median = result.getPrimaryResult().getStatistics().getPercentile(50);
             times.put(result.getParams().getBenchmark() + driver, 1e6 / median);
         }
-        System.out.println("\n| microseconds | sqlite-jdbc | Quorumlite | ratio | target |\n|---|--:|--:|--:|---|");
+        IO.println("\n| microseconds | sqlite-jdbc | Quorumlite | ratio | target |\n|---|--:|--:|--:|---|");
         compare("point read, JDBC", "Jdbc", "pointRead", 1.5);
         compare("point read, `suspend`", "Suspend", "pointRead", 3);
         compare("10,000 rows, JDBC", "Jdbc", "scan", 1.5);
@@ -57,9 +57,9 @@ public final class Main {
                 jdbc.pointRead();
                 if (i % Suspend.READS == 0) suspend.pointRead();
             }
-            System.out.print(Files.readString(status).replaceAll("(?s).*VmRSS:\\s*(\\d+).*", "$1 "));
+            IO.print(Files.readString(status).replaceAll("(?s).*VmRSS:\\s*(\\d+).*", "$1 "));
         }
-        System.out.println();
+        IO.println();
         suspend.close();
         jdbc.close();
     }

@@ -20,7 +20,7 @@ final class ExposedSupport {
                 companion.getClass()
                         .getMethod("registerJdbcDriver", String.class, String.class, String.class)
                         .invoke(companion, "jdbc:quorumlite", QuorumliteDriver.class.getName(), "SQLite");
-            } catch (ReflectiveOperationException | LinkageError e) {
+            } catch (ReflectiveOperationException | LinkageError _) {
                 // The application does not use this version of Exposed.
             }
         }

@@ -51,13 +51,12 @@ public final class QuorumliteConnection extends JDBC4Connection {
             } catch (Exception other) {
                 e.addSuppressed(other);
             }
-            throw e instanceof SQLException ? (SQLException) e : failedToOpen(e);
+            throw e instanceof SQLException failure ? failure : failedToOpen(e);
         }
     }
 
     private static SQLException failedToOpen(Exception e) {
-        var error = e instanceof QuorumliteException ? (QuorumliteException) e : null;
-        if (error == null) return Settings.invalid(e.getMessage(), e);
+        if (!(e instanceof QuorumliteException error)) return Settings.invalid(e.getMessage(), e);
         String message = "[" + error.getCode() + "] " + error.getMessage();
         return error.getRetryable()
                 ? new SQLTransientConnectionException(message, "08001", e)
@@ -133,7 +132,7 @@ public final class QuorumliteConnection extends JDBC4Connection {
     private void beginAfter(SQLException failure) throws SQLException {
         try {
             getDatabase().exec("BEGIN", false);
-        } catch (SQLException e) {
+        } catch (SQLException _) {
             throw failure;
         }
         setFirstStatementExecuted(false);

@@ -12,7 +12,7 @@ public final class SpringSupport implements ApplicationContextInitializer<Config
     @Override
     public void initialize(ConfigurableApplicationContext context) {
         // Tests add their properties after the initializers have run.
-        context.addBeanFactoryPostProcessor(beans -> {
+        context.addBeanFactoryPostProcessor(_ -> {
             var environment = context.getEnvironment();
             Map<String, Object> drivers = new HashMap<>();
             for (String group : List.of("spring.datasource", "spring.flyway", "spring.liquibase")) {

@@ -105,8 +105,8 @@ class DriverTest {
         db.setAutoCommit(false);
         run(db, lock.getGuard() + "; INSERT INTO staged SELECT n FROM other.source");
         db.commit();
-        assertEquals(42, node.query("SELECT a FROM t").join().get(0).getLong(0));
-        assertEquals(42, results.take().get(0).getLong(0));
+        assertEquals(42, node.query("SELECT a FROM t").join().getFirst().getLong(0));
+        assertEquals(42, results.take().getFirst().getLong(0));
         watch.cancel(false);
 
         run(db, lock.getGuard() + "; DELETE FROM t");
@@ -212,7 +212,7 @@ class DriverTest {
             address = "127.0.0.1:" + free.getLocalPort();
         }
         String member = "jdbc:quorumlite:" + folder + "/%1$s?node_id=%1$s&exclusive=true&secret=hidden-text&timeout=4&listen=%2$s";
-        try (Connection leader = DriverManager.getConnection(String.format(member, "n1", address))) {
+        try (Connection leader = DriverManager.getConnection(member.formatted("n1", address))) {
             assertFalse(leader.getMetaData().getURL().contains("hidden"));
             run(leader, "CREATE TABLE t(a)");
             leader.setAutoCommit(false);
@@ -220,7 +220,7 @@ class DriverTest {
             // A leader that has already noticed the loss of its quorum proposes nothing. Only then is a retry safe.
             do {
                 // With peers, the second member votes at once.
-                try (Connection follower = DriverManager.getConnection(String.format(member, "n2", "127.0.0.1:0&peers=" + address))) {
+                try (Connection follower = DriverManager.getConnection(member.formatted("n2", "127.0.0.1:0&peers=" + address))) {
                     run(leader, "INSERT INTO t VALUES (1)");
                     assertEquals(0, count(follower));
                 }

@@ -76,7 +76,7 @@ class AsyncHandlesTest {
             AsyncQueuedWrite write = node.enqueue("INSERT INTO t VALUES (?)", 2).join();
             node.flush().join();
             assertEquals(1, write.result().join().getRowsAffected());
-            assertEquals("t", node.feed("all").join().next().join().getChanges().get(0).getTable());
+            assertEquals("t", node.feed("all").join().next().join().getChanges().getFirst().getTable());
             ByteArrayOutputStream bytes = new ByteArrayOutputStream();
             node.backup(bytes, new BackupOptions().compress(true)).join();
             assertEquals(0x1f, bytes.toByteArray()[0]);
@@ -93,7 +93,7 @@ class AsyncHandlesTest {
             AsyncNode b = cluster.getNodes().get(1 - leader);
             String id = b.status().getNodeId();
             CountDownLatch event = new CountDownLatch(1);
-            a.events(any -> event.countDown());
+            a.events(_ -> event.countDown());
             a.demote(id, true).join();
             assertFalse(code(a.transferLeadership(id)).isEmpty());
             a.promote(id).join();

@@ -71,7 +71,7 @@ class AsyncNodeTest {
     }
 
     private long count() {
-        return node.query("SELECT count(*) FROM t").join().get(0).getLong(0);
+        return node.query("SELECT count(*) FROM t").join().getFirst().getLong(0);
     }
 
     @Test
@@ -121,7 +121,7 @@ class AsyncNodeTest {
     @Test
     void migratesBacksUpAndLoads() throws Exception {
         assertEquals("java", node.waitForLeader().join());
-        assertEquals("java", node.members().join().get(0).getNodeId());
+        assertEquals("java", node.members().join().getFirst().getNodeId());
         Path migrations = Files.createDirectory(dir.resolve("migrations"));
         Files.writeString(migrations.resolve("0001_first.sql"), "INSERT INTO t(v) VALUES (1);");
         node.migrate(migrations.toString()).join();
@@ -149,9 +149,9 @@ class AsyncNodeTest {
         AtomicInteger runs = new AtomicInteger();
         TransactionOptions optimistic = new TransactionOptions().mode(TransactionMode.OPTIMISTIC);
         long written = node.transaction(optimistic, tx -> {
-            long v = tx.query("SELECT v FROM t").join().get(0).getLong(0);
+            long v = tx.query("SELECT v FROM t").join().getFirst().getLong(0);
             if (runs.incrementAndGet() == 1) node.execute("UPDATE t SET v = 20").join();
-            return tx.execute("UPDATE t SET v = ?", v + 1).thenApply(result -> v + 1);
+            return tx.execute("UPDATE t SET v = ?", v + 1).thenApply(_ -> v + 1);
         }).join();
         assertEquals(21, written);
         assertEquals(2, runs.get());
@@ -179,8 +179,8 @@ class AsyncNodeTest {
         assertEquals(Instant.EPOCH, ann.queryOne("SELECT * FROM t").join().get("at", Instant.class));
         assertEquals(Instant.EPOCH, ann.transaction(tx -> tx.queryValue(Instant.class, "SELECT at FROM t")).join());
         assertEquals(1, events.size());
-        assertEquals("ann", events.get(0).getDatabase());
-        assertTrue(events.get(0).getDuration().toNanos() > 0);
+        assertEquals("ann", events.getFirst().getDatabase());
+        assertTrue(events.getFirst().getDuration().toNanos() > 0);
     }
 
     @Test
@@ -193,7 +193,7 @@ class AsyncNodeTest {
 
         node.transaction(tx -> {
             failure(QuorumliteException.Sql.class, tx.savepoint(
-                    inner -> inner.execute("INSERT INTO t(v) VALUES (1)").thenCompose(r -> inner.query("SELECT nothing"))));
+                    inner -> inner.execute("INSERT INTO t(v) VALUES (1)").thenCompose(_ -> inner.query("SELECT nothing"))));
             // Not awaited, but still committed.
             tx.execute("INSERT INTO t(v) VALUES (2)");
             return completedFuture(null);
@@ -210,7 +210,7 @@ class AsyncNodeTest {
             assertTrue(cancelled.cancel(true));
 
             CountDownLatch flowing = new CountDownLatch(1);
-            CompletableFuture<Void> stream = node.queryStream(new Statement(NUMBERS + "SELECT x FROM c"), row -> flowing.countDown());
+            CompletableFuture<Void> stream = node.queryStream(new Statement(NUMBERS + "SELECT x FROM c"), _ -> flowing.countDown());
             flowing.await();
             assertTrue(stream.cancel(true));
         }
@@ -241,7 +241,7 @@ class AsyncNodeTest {
         CompletableFuture<Void> watch = node.watch(query, results::add);
         assertEquals(0, results.take().size());
         node.execute("INSERT INTO t(v) VALUES ('ann')").join();
-        assertEquals("ann", results.take().get(0).getString("v"));
+        assertEquals("ann", results.take().getFirst().getString("v"));
 
         assertTrue(watch.cancel(true));
         node.execute("DELETE FROM t").join();
@@ -256,15 +256,15 @@ class AsyncNodeTest {
         AsyncFeed failed = node.feed("f").join();
         failure(IndexOutOfBoundsException.class, failed.listen(commit -> commit.getChanges().get(1)));
         assertTrue(failed.isClosed());
-        failure(IllegalStateException.class, failed.listen(commit -> {}));
+        failure(IllegalStateException.class, failed.listen(_ -> {}));
 
         AsyncFeed feed = node.feed("f").join();
         feed.listen(commit -> {
-            assertEquals("ann", commit.getChanges().get(0).getAfter().getString("v"));
+            assertEquals("ann", commit.getChanges().getFirst().getAfter().getString("v"));
             feed.ack(commit.getPosition()).join();
             feed.close();
         }).join();
-        assertEquals(0, node.feeds().join().get(0).getLag());
+        assertEquals(0, node.feeds().join().getFirst().getLag());
         node.dropFeed("f").join();
         failure(QuorumliteException.Config.class, node.feed("f"));
     }
@@ -276,7 +276,7 @@ class AsyncNodeTest {
         CompletableFuture<Void> allWait = new CompletableFuture<>();
         List<CompletableFuture<Rows>> all = new ArrayList<>();
         for (int i = 0; i < callers; i++) {
-            all.add(node.transaction(tx -> {
+            all.add(node.transaction(_ -> {
                 if (waiting.incrementAndGet() == callers) allWait.complete(null);
                 allWait.join();
                 return completedFuture(node.query("SELECT 1").join());
