@@ -68,6 +68,11 @@ export default function () {
     ),
     run("Deno", PRINTED, installed(deno, "deno"), "run", "--allow-all", "app.mjs"),
     bundled("esbuild, with the package outside", PRINTED, "--external:quorumlite"),
-    bundled("esbuild, with the package inside", /Error: quorumlite .* cannot be bundled/),
+    // The bundler itself refuses the packages of the platforms, so only they stay outside.
+    bundled(
+      "esbuild, with the package inside",
+      /Error: quorumlite .* cannot be bundled/,
+      "--external:@quorumlite/*",
+    ),
   ];
 }

@@ -27,7 +27,7 @@ function install() {
   const others = ["fastify@5", "kysely@0.29", "drizzle-orm@0.45", "better-sqlite3@13"];
   npm("install", "--no-audit", ...tarballs.map((name) => `./${name}`), ...others);
   const text = readFileSync(join(PACKAGE, "..", "docs/reference/node.md"), "utf8");
-  for (const [, name, program] of text.matchAll(/Save this as `(.+?)`[^]*?```js.*\n([^]*?)```/g)) {
+  for (const [, name, program] of text.matchAll(/Save this as\s`(.+?)`[^]*?```js.*\n([^]*?)```/g)) {
     write(join(cwd, name), program);
   }
   cpSync(join(EXAMPLES, "node"), join(cwd, "examples"), {
