@@ -110,7 +110,8 @@ class Site:
     def plain(self, text: str, name: str = "app.db") -> list[list[Any]]:
         """Run a statement with a SQLite that does not have the VFS."""
         uri = f"{(self.data / name).as_uri()}?mode=rw"
-        with contextlib.closing(sqlite3.connect(uri, 0, isolation_level=None, uri=True)) as db:
+        db = sqlite3.connect(uri, timeout=0, isolation_level=None, uri=True)
+        with contextlib.closing(db):
             return [list(row) for row in db.execute(text)]
 
     def until_plain(self, text: str, rows: list[list[Any]], name: str = "app.db") -> None:

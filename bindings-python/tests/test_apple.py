@@ -33,9 +33,10 @@ HAS_LOAD_EXTENSION = hasattr(sqlite3.Connection, "load_extension")
 # Only a connection that has the VFS gets this function.
 SQL = "CREATE TABLE IF NOT EXISTS t(v); INSERT INTO t VALUES (uuid7())"
 # The start of a program for a Python like pyenv's on macOS. It removes the method before the hook
-# can see it.
+# can see it. It loads the imitation first, because an interpreter's RPATH beats LD_LIBRARY_PATH.
 PYENV = """
-import _imp, gc
+import _imp, ctypes, gc, os
+ctypes.CDLL(os.environ["APPLE_SQLITE"])
 def execute(module, execute=_imp.exec_dynamic):
     execute(module)
     if module.__name__ == "_sqlite3":
@@ -82,7 +83,7 @@ def apple_sqlite(tmp_path_factory: pytest.TempPathFactory) -> Path:
     command = ["cargo", "metadata", "--quiet", "--format-version=1", "--filter-platform=host-tuple"]
     packages = json.loads(subprocess.check_output(command, cwd=ROOT))["packages"]
     [crate] = (it["manifest_path"] for it in packages if it["name"] == "libsqlite3-sys")
-    flags = ["-w", "-I", Path(crate).with_name("sqlite3")]
+    flags = ["-w", "-Wl,-soname,libsqlite3.so.0", "-I", Path(crate).with_name("sqlite3")]
     if HAS_LOAD_EXTENSION:
         flags.append("-DNEEDS_EXTENSION_SYMBOLS")
     folder = tmp_path_factory.mktemp("apple")
@@ -94,10 +95,10 @@ def apple_sqlite(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture
 def pyenv(apple_sqlite: Path, monkeypatch: pytest.MonkeyPatch, run_python: RunPython) -> None:
     """New interpreters use the imitation."""
-    monkeypatch.setenv("LD_LIBRARY_PATH", str(apple_sqlite))
+    monkeypatch.setenv("APPLE_SQLITE", str(apple_sqlite / "libsqlite3.so.0"))
     options = "print(*sqlite3.connect(':memory:').execute('PRAGMA compile_options'))"
     if "OMIT_LOAD_EXTENSION" not in check(run_python(PYENV + options)):
-        skip_without("a Python that uses the system's SQLite")
+        skip_without("a Python that uses a shared SQLite")
 
 
 @pytest.fixture

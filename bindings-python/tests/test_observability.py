@@ -129,7 +129,9 @@ def test_a_forked_child_can_restart_logging(
         assert os.waitpid(child, 0)[1] == 0
     """
     )
-    out = check(run_python(script, *(f"127.0.0.1:{free_port()}" for _ in range(2))))
+    addresses = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    # Python warns of every fork in a process with threads.
+    out = check(run_python(script, *addresses, options=("-W", "ignore::DeprecationWarning")))
     assert out.count("quorumlite WARNING parent refused a peer") == 1
     assert "quorumlite WARNING child refused a peer" in out
 

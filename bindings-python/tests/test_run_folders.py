@@ -7,6 +7,7 @@ from datetime import UTC
 from pathlib import Path
 
 import pytest
+from conftest import HANG
 from deployments import Deployment, Member, until_equal
 from folders import OPTIONS, describe, fail_over, kept, until_mirrored
 from machines import eventually
@@ -15,7 +16,7 @@ from skips import require_root
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
 
 TOOLS = """
-import mmap, pathlib, time
+import ctypes, mmap, pathlib, time
 
 def put(name, content=b"text"):
     path = pathlib.Path("data", name)
@@ -39,7 +40,7 @@ def commit_and_die(deployment: Deployment, code: str) -> Member:
     active.run("db = connect(); insert(db, [])")
     active.send(f"{code}\ninsert(db, [1]); die()")
     assert active.process
-    active.process.wait()
+    active.process.wait(HANG)
     successor = fail_over(deployment)
     assert successor.read() == [0, 1]
     return successor
@@ -61,7 +62,10 @@ log.write(b" two")
 with open("data/mapped", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
     mapped[:4] = b"mmap"
 with open("data/source", "rb") as source, open("data/copy", "wb") as copy:
-    os.copy_file_range(source.fileno(), copy.fileno(), 1 << 20)
+    # A Python that was built for an old glibc lacks os.copy_file_range.
+    size = ctypes.c_size_t(1 << 20)
+    libc = ctypes.CDLL(None)
+    assert libc.copy_file_range(source.fileno(), None, copy.fileno(), None, size, 0) > 0
 put("linked", b"through one name")
 put("HEAD.lock"); os.link("data/HEAD.lock", "data/HEAD"); os.unlink("data/HEAD.lock")
 nameless = os.open("data", os.O_TMPFILE | os.O_WRONLY, 0o640)

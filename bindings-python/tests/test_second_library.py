@@ -13,7 +13,7 @@ PLAIN = """
 import contextlib, sqlite3, quorumlite
 
 def plain(sql):
-    with contextlib.closing(sqlite3.connect("n/main.db", 0, isolation_level=None)) as other:
+    with contextlib.closing(sqlite3.connect("n/main.db", timeout=0, isolation_level=None)) as other:
         try:
             return other.execute(sql).fetchall()
         except sqlite3.OperationalError as error:

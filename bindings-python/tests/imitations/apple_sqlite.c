@@ -11,6 +11,8 @@ int sqlite3_auto_extension(void (*entry_point)(void)) { return SQLITE_MISUSE; }
 
 /* An interpreter that was built with extensions could not import sqlite3 without these. */
 #ifdef NEEDS_EXTENSION_SYMBOLS
-int sqlite3_enable_load_extension(void) { return SQLITE_MISUSE; }
-int sqlite3_load_extension(void) { return SQLITE_MISUSE; }
+int sqlite3_enable_load_extension(sqlite3 *db, int on) { return SQLITE_MISUSE; }
+int sqlite3_load_extension(sqlite3 *db, const char *file, const char *entry_point, char **error) {
+    return SQLITE_MISUSE;
+}
 #endif
