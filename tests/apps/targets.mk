@@ -18,14 +18,14 @@ soak: $(TOOLS)/weed ## Run a Django cluster and a standby application under load
 	$(PYTHON) -m venv $(SOAK)/venv
 	$(SOAK)/venv/bin/pip install --quiet --no-index $(or $(WHEEL),--only-binary :all: --find-links dist/python quorumlite)
 	$(SOAK)/venv/bin/pip install --quiet --disable-pip-version-check --requirement tests/apps/soak/requirements.txt
-	$(CC) -O2 -Wall -Wextra -shared -fPIC -o $(SOAK)/hung_disk.so tests/apps/soak/hung_disk.c
+	$(CC) -std=gnu23 -O2 -Wall -Wextra -shared -fPIC -o $(SOAK)/hung_disk.so tests/apps/soak/hung_disk.c
 	cd $(SOAK) && MALLOC_ARENA_MAX=1 MALLOC_MMAP_THRESHOLD_=131072 no_proxy='*' NO_PROXY='*' \
 		PYTHONPATH=$(CURDIR)/tests/apps:$(CURDIR)/bindings-python/tests \
 		unshare --map-root-user --net --pid --kill-child --mount-proc $(SOAK)/venv/bin/python -m soak $(SOAK_FLAGS)
 
 DEPLOYMENT := $(TARGET)/deployment
-# Home Assistant needs Python 3.13.2 or later.
-DEPLOYMENT_PYTHON ?= python3.13
+# The Python that Home Assistant supports. The tool and the test have an environment of their own.
+DEPLOYMENT_PYTHON ?= python3.14
 
 $(DEPLOYMENT)/venv/installed: tests/apps/deployment/requirements.txt
 	$(DEPLOYMENT_PYTHON) -m venv --clear $(@D)
@@ -34,7 +34,9 @@ $(DEPLOYMENT)/venv/installed: tests/apps/deployment/requirements.txt
 
 # Tests the wheel from `make python-build`, or WHEEL (docs/testing.md).
 deployment-test: $(DEPLOYMENT)/venv/installed ## Run Home Assistant on three machines through 30 faults (WHEEL, DEPLOYMENT_FLAGS)
-	$(DEPLOYMENT)/venv/bin/pip install --quiet --no-index --force-reinstall $(or $(WHEEL),.venv/wheels/*.whl)
+	$(PYTHON) -m venv --clear $(DEPLOYMENT)/tool
+	$(DEPLOYMENT)/tool/bin/pip install --quiet --no-index $(or $(WHEEL),.venv/wheels/*.whl)
 	rm -rf $(DEPLOYMENT)/run && mkdir $(DEPLOYMENT)/run
 	cd $(DEPLOYMENT)/run && PATH="$$PATH:/usr/sbin" PYTHONPATH=$(CURDIR)/tests/apps:$(CURDIR)/bindings-python/tests \
-		unshare --map-root-user --net --pid --kill-child --mount-proc $(DEPLOYMENT)/venv/bin/python -m deployment $(DEPLOYMENT_FLAGS)
+		unshare --map-root-user --net --pid --kill-child --mount-proc $(DEPLOYMENT)/tool/bin/python -m deployment \
+		$(DEPLOYMENT)/venv $(DEPLOYMENT_FLAGS)

@@ -22,8 +22,10 @@ print("created the index")
 
 
 def start_on_one_machine(first):
-    (first.disk / "config").mkdir()
+    (first.disk / "config/.storage").mkdir(parents=True)
     shutil.copy(Path(__file__).with_name("configuration.yaml"), first.disk / "config")
+    # It trusts the proxies. Home Assistant would revert that setting if it came from the YAML file.
+    shutil.copy(Path(__file__).with_name("http.json"), first.disk / "config/.storage/http")
     first.start_on_sqlite()
     client = Client(first.address, 8123)
     client.confirm()
@@ -90,12 +92,14 @@ def shrink(machines, client):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("venv", type=Path, help="the environment that has Home Assistant")
     parser.add_argument("--faults", type=int, default=30, help="at least 6, one of each kind")
-    count = max(parser.parse_args().faults, len(faults.TARGETS))
+    options = parser.parse_args()
+    count, venv = max(options.faults, len(faults.TARGETS)), options.venv.resolve()
     tools.require_programs()
-    start_network()
+    start_network(venv)
     tools.check_files()
-    machines = [Machine(number) for number in (1, 2, 3)]
+    machines = [Machine(number, venv) for number in (1, 2, 3)]
     client = start_on_one_machine(machines[0])
     grow(machines)
     tools.start_servers()

@@ -11,7 +11,7 @@ import secrets
 import sqlite3
 import threading
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from urllib.parse import urlencode
 
 from common import HTTP, check
@@ -67,7 +67,7 @@ class Client:
 
     def read(self):
         """The values that were recorded recently. They are acknowledged from now on."""
-        start = f"{datetime.now(timezone.utc) - timedelta(seconds=20):%Y-%m-%dT%H:%M:%SZ}"
+        start = f"{datetime.now(UTC) - timedelta(seconds=20):%Y-%m-%dT%H:%M:%SZ}"
         query = f"filter_entity_id={ENTITY}&skip_initial_state&minimal_response&no_attributes"
         history = json.loads(self.call("GET", f"/api/history/period/{start}?{query}"))
         values = {row["state"] for rows in history for row in rows if " " in row["state"]}

@@ -2,9 +2,6 @@
 # by the time at which that process created the zone "home".
 api:
 history:
-http:
-  use_x_forwarded_for: true
-  trusted_proxies: 10.0.0.10
 recorder:
   commit_interval: 0
   include: { entities: input_text.probe }

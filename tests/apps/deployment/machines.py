@@ -19,14 +19,20 @@ DATABASE = "config/home-assistant_v2.db"
 DIRECTORY = f"{DATABASE}.quorumlite"
 
 
-def start_network():
+def install(home, venv):
+    """The wheel's environment stands in for the tool's archive: both have bin/quorumlite."""
+    (home / "quorumlite").symlink_to(sys.prefix)
+    (home / "venv").symlink_to(venv)
+
+
+def start_network(venv):
     """Makes this process's namespace the machine of the proxies and of Prometheus."""
     check(os.getpid() == 1, "use `make deployment-test`, which runs this in new namespaces")
     mount("/run", "1m")
     mount("/srv", "1g")
     Path("/srv/backups").mkdir()
     HOME.mkdir()
-    (HOME / "venv").symlink_to(sys.prefix)
+    install(HOME, venv)
     ip("link set lo up", "link add lan up type bridge", f"address add {PROXY}/24 dev lan")
 
 
@@ -44,7 +50,7 @@ def send(pids, number):
 
 
 class Machine:
-    def __init__(self, number):
+    def __init__(self, number, venv):
         self.name = name = f"n{number}"
         self.address = f"10.0.0.{number}"
         ip(
@@ -58,13 +64,15 @@ class Machine:
 
         self.disk = Path(name).resolve()
         self.disk.mkdir()
-        (self.disk / "venv").symlink_to(sys.prefix)
+        install(self.disk, venv)
         text = (EXAMPLES / "quorumlite.env").read_text()
         self.variables = dict(re.findall(r"^(\w+)=(.*)", text, re.M))
         for own in "QUORUMLITE_NODE_ID", "QUORUMLITE_LISTEN", "HEALTH_ADDRESS":
             value = self.variables[own]
             self.variables[own] = value.replace("n1", name).replace("10.0.0.1", self.address)
-        self.environment = {"HOME": str(HOME), "PATH": f"{HOME}/venv/bin:{os.environ['PATH']}"}
+        path = f"{HOME}/venv/bin:{HOME}/quorumlite/bin:{os.environ['PATH']}"
+        # Without UV_OFFLINE, each start would spend minutes trying to download optional packages.
+        self.environment = {"HOME": str(HOME), "PATH": path, "UV_OFFLINE": "1"}
 
     def ip(self, command):
         subprocess.run(["ip", "-netns", self.name, *command.split()], check=True)
