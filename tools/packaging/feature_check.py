@@ -64,7 +64,7 @@ def python(dist):
 
 def node(dist):
     with Machine(dist) as machine, npm_registry.serve(dist / "npm") as url:
-        others = "better-sqlite3@12 drizzle-orm@0.45 kysely@0.28"
+        others = "better-sqlite3@13 drizzle-orm@0.45 kysely@0.29"
         machine.run(f"echo {{}} >package.json && npm install {others}")
         machine.run(f"npm install --ignore-scripts --registry {url} quorumlite")
         (machine.home / "all.cjs").write_text(IMPORT_ALL)

@@ -149,9 +149,8 @@ def node(machine):
             machine.run(f"rm -rf my-app .npm\n{begin}")
             seconds = max(seconds, install(machine, enter, command))
             machine.run(f"{enter}npm ci")
-            # Before 11.11, npm takes the packages of both C libraries.
             taken = machine.run(f"{enter}ls node_modules/@quorumlite").split()
-            if not taken or not all(name.startswith(platform) for name in taken):
+            if len(taken) != 1 or not taken[0].startswith(platform):
                 raise PackagingError(f"for {platform}, npm has installed {taken}")
             if "hasInstallScript" in (app / "package-lock.json").read_text():
                 raise PackagingError("a package has an install script")
