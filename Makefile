@@ -1,7 +1,7 @@
 # `make help` lists the main targets. docs/testing.md describes the test stages.
 #
-# Requires Rust, a C compiler and Python 3.10+ (PYTHON=python3.12 chooses one before .venv exists). The other
-# packages are tested if their tools are installed: Node.js 20+; a JDK 17+ and Maven; Swift 6.
+# Requires Rust 1.100, a C compiler and Python 3.15+ (PYTHON=python3.15 chooses one before .venv exists). The other
+# packages are tested if their tools are installed: Node.js 26+; a JDK 17+ and Maven; Swift 6.
 # The extension's guide needs Go 1.22+, the sqlite3 shell and SQLite's header. The check for Windows needs MinGW.
 # The test of the Android library needs Maven and QEMU (qemu-user-static).
 
@@ -40,6 +40,8 @@ export MATURIN_NO_MISSING_BUILD_BACKEND_WARNING := 1
 unexport PYTHONDONTWRITEBYTECODE
 # Maven's runs are too short to gain from the optimizing JIT compiler.
 export MAVEN_OPTS += -XX:TieredStopAtLevel=1
+# Kotlin's compiler calls sun.misc.Unsafe, which Java would warn about in every build.
+export MAVEN_OPTS += --sun-misc-unsafe-memory-access=allow
 
 MAKEFLAGS += --no-print-directory
 .DELETE_ON_ERROR:
@@ -150,12 +152,12 @@ $(TOOLS)/%:
 $(STAMPS)/venv:
 	@command -v cargo >/dev/null || { echo "Rust is missing: see https://rustup.rs"; exit 1; }
 	@command -v cc >/dev/null || { echo "A C compiler is missing: install gcc or Xcode's tools"; exit 1; }
-	@$(PYTHON) -c 'import sys; sys.version_info >= (3, 10) or sys.exit("Python 3.10+ is required: make PYTHON=...")'
+	@$(PYTHON) -c 'import sys; sys.version_info >= (3, 15) or sys.exit("Python 3.15+ is required: make PYTHON=...")'
 	$(PYTHON) -m venv .venv
 	@mkdir -p $(@D) && touch $@
 
 $(STAMPS)/wheel-tools: $(STAMPS)/venv
-	$(PIP) 'maturin>=1.12,<2' tomli wheel
+	$(PIP) 'maturin>=1.17,<2' wheel
 	@touch $@
 
 $(STAMPS)/python-tools: bindings-python/pyproject.toml $(STAMPS)/wheel-tools
@@ -226,7 +228,7 @@ example-test-node: node-build ## Run the Node.js examples
 
 example-test-kotlin: kotlin-build ## Run the Kotlin example
 	$(COMPILE_KOTLIN_EXAMPLES)
-	java -cp $(KOTLIN_CLASS_PATH) HelloKt | diff - examples/hello.expected
+	java --enable-native-access=ALL-UNNAMED -cp $(KOTLIN_CLASS_PATH) HelloKt | diff - examples/hello.expected
 
 example-test-swift: swift-build ## Run the Swift examples
 	$(SWIFT_RUN) swift run --package-path examples/swift/hello --scratch-path $(TARGET)/swift/examples \
@@ -270,10 +272,7 @@ python-release: $(STAMPS)/python-tools
 	@rm -f $(STAMPS)/python
 	$(BIN)/python -m pip install --verbose --force-reinstall ./bindings-python
 
-# Django 6 needs Python 3.12+. The default suite covers Django 5.2.
-DJANGO_PYTHON ?= $(shell for python in $(PYTHON) python3.12 python3.13 python3.14 $$HOME/.pyenv/versions/3*/bin/python; do \
-	$$python -c 'import sys; assert sys.version_info >= (3, 12); print(sys.executable)' 2>/dev/null && break; done)
-FREE_THREADED_PYTHON ?= python3.14t
+FREE_THREADED_PYTHON ?= python3.15t
 FREE_THREADED := $(CURDIR)/.venv-free-threaded/bin/python
 
 python-test: python-build ## Test the Python package (PYTEST_FLAGS='-k fork')
@@ -288,16 +287,10 @@ python-test-client: python-build ## Run Python's conformance cases in a client p
 python-test-release: python-release $(TOOLS)/consul $(TOOLS)/etcd ## Run all Python tests on an optimized build
 	export QUORUMLITE_DIFFERENTIAL_SEEDS=30; $(PYTEST)
 
-python-test-django: python-build ## Test the Django backend with Django 6
-	$(or $(DJANGO_PYTHON),$(error Django 6 needs Python 3.12+: set DJANGO_PYTHON)) -m venv --clear $(TARGET)/django
-	for version in 6.0 6.1; do \
-		$(TARGET)/django/bin/python -m pip install --quiet .venv/wheels/*.whl 'pytest>=8' "django==$$version.*" && \
-		$(TARGET)/django/bin/python -m pytest bindings-python/tests/test_django*.py -m 'not release' $(PYTEST_FLAGS) || exit; done
-
 python-test-free-threaded: ## Test the Python package without a GIL (FREE_THREADED_PYTHON)
 	$(FREE_THREADED_PYTHON) -c 'import sys; sys._is_gil_enabled() and sys.exit("this interpreter has a GIL")'
 	$(FREE_THREADED_PYTHON) -m venv .venv-free-threaded
-	PYO3_PYTHON=$(FREE_THREADED) $(FREE_THREADED) -m pip install --quiet --force-reinstall ./bindings-python 'pytest>=8'
+	PYO3_PYTHON=$(FREE_THREADED) $(FREE_THREADED) -m pip install --quiet --force-reinstall ./bindings-python 'pytest>=9.2'
 	cd bindings-python && $(FREE_THREADED) -m pytest --ignore tests/test_types.py $(PYTEST_FLAGS)
 
 discovery-test: python-build $(TOOLS)/consul $(TOOLS)/etcd ## Form clusters through dnsmasq (as root), Consul and etcd
@@ -326,11 +319,6 @@ python-suites: python-release ## Compare the tests of Django, SQLAlchemy and sql
 
 # ---- Node.js
 
-# The real drivers need Node.js 22.13. If the installed version is older, this prefix runs a command with a newer one.
-NEWER_NODE = $(shell node -e 'require("node:sqlite")' 2>/dev/null || echo npx --yes --package node@24 --)
-DRIVER_TESTS = $(if $(NEWER_NODE),cd bindings-node && $(NEWER_NODE) node --test --test-concurrency=1 --test-reporter=spec \
-	$$(grep -l REAL_DRIVERS test/*.test.mjs))
-
 node-build: $(STAMPS)/node rust-build ## Put a debug build and the test tools into bindings-node, for npm test
 	node bindings-node/scripts/native.mjs --library $(call library,quorumlite_node)
 
@@ -341,28 +329,21 @@ $(STAMPS)/node: $(STAMPS)/node-tools bindings-node/tsconfig.json $(call sources,
 node-release: $(STAMPS)/node
 	node bindings-node/scripts/native.mjs
 
-NODE_SUITES = $(if $(SUITES_NODE),npx --yes --package node@$(SUITES_NODE) --) node bindings-node/suites/run.mjs
-
 node-test: node-build ## Test the Node.js package
 	cd bindings-node && QUORUMLITE_SKIP_SLOW=1 npm test --silent
-	export QUORUMLITE_SKIP_SLOW=1; $(DRIVER_TESTS)
 
 node-test-release: node-release ## Run all Node.js tests on an optimized build
 	cd bindings-node && npm test --silent && node --test test/source-install.mjs
-	$(DRIVER_TESTS)
 
 node-test-deployment: node-release ## Test the package under pm2, Vitest, drizzle-kit and Next.js
-	$(NODE_SUITES) pm2 vitest-forks drizzle-kit next
+	node bindings-node/suites/run.mjs pm2 vitest-forks drizzle-kit next
 
 node-suites: node-release ## Run the test suites of Node.js drivers and ORMs (SUITES)
-	$(NODE_SUITES) $(SUITES)
+	node bindings-node/suites/run.mjs $(SUITES)
 
 # ---- Kotlin
 
-# The oldest compiler that can use the package. JDK 25 and later need a newer one.
-EXAMPLES_KOTLIN ?= 2.0.21
-COMPILE_KOTLIN_EXAMPLES = cd examples/kotlin && $(MVN) -Dkotlin.version=$(EXAMPLES_KOTLIN) compile \
-	dependency:build-classpath -Dmdep.outputFile=target/class-path
+COMPILE_KOTLIN_EXAMPLES = cd examples/kotlin && $(MVN) compile dependency:build-classpath -Dmdep.outputFile=target/class-path
 KOTLIN_CLASS_PATH = "examples/kotlin/target/classes:$$(cat examples/kotlin/target/class-path)"
 
 kotlin-build: $(KOTLIN)/target/stamp

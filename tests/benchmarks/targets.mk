@@ -22,7 +22,7 @@ endif
 
 $(TARGET)/slow_disk.so: $(BENCHMARKS)/slow_disk.c
 	mkdir -p $(@D)
-	$(CC) -O2 -Wall -Wextra -shared -fPIC -o $@ $<
+	$(CC) -std=gnu23 -O2 -Wall -Wextra -shared -fPIC -o $@ $<
 
 # Compares with SQLite and hiqlite, and with the programs that RQLITED and DQLITE_DEMO name.
 bench: $(BENCH_SHIM) ## Compare with other databases
@@ -51,7 +51,7 @@ bench-http: $(BENCH_SHIM) ## Compare the HTTP API with rqlite's (RQLITED)
 
 bench-node: node-release ## Measure single calls in Node.js
 	cd $(BENCHMARKS)/node && npm install --silent --no-package-lock --ignore-scripts
-	$(NEWER_NODE) node $(BENCHMARKS)/node/calls.mjs
+	node $(BENCHMARKS)/node/calls.mjs
 
 # LIBRARY names a libquorumlite_uniffi that is built already.
 bench-jvm: kotlin-build ## Measure single calls on the JVM
@@ -59,6 +59,7 @@ bench-jvm: kotlin-build ## Measure single calls on the JVM
 	$(if $(LIBRARY),,cargo build $(CARGO_FLAGS) --release -p quorumlite-uniffi)
 	cd $(BENCHMARKS)/jvm && $(MVN) compile dependency:build-classpath -Dmdep.outputFile=target/class-path
 	cd $(BENCHMARKS)/jvm/target && rm -rf data && mkdir data && cd data && java -Xms256m -Xmx256m -XX:+AlwaysPreTouch \
+		--enable-native-access=ALL-UNNAMED \
 		-Dquorumlite.library=$(abspath $(or $(LIBRARY),$(TARGET)/release/$(notdir $(call library,quorumlite_uniffi)))) \
 		-cp "../classes:$(CURDIR)/bindings-uniffi/jdbc/target/classes:$$(cat ../class-path)" bench.Main $(BENCH_FLAGS)
 

@@ -33,8 +33,8 @@ $(PUBLISHING)/stamp: tools/packaging/publish-requirements.txt
 	touch $@
 
 $(PUBLISHING)/local-registries: $(PUBLISHING)/stamp
-	$(DOWNLOAD) $(@D)/bin/python -m pip install --quiet --disable-pip-version-check pypiserver==2.4.3 'pytest>=8'
-	$(if $(HAVE_NODE),$(DOWNLOAD) npm install --silent --ignore-scripts --prefix $(@D) verdaccio@6.2.9)
+	$(DOWNLOAD) $(@D)/bin/python -m pip install --quiet --disable-pip-version-check pypiserver==2.4.3 'pytest>=9.2'
+	$(if $(HAVE_NODE),$(DOWNLOAD) npm install --silent --ignore-scripts --prefix $(@D) verdaccio@6.10.4)
 	touch $@
 
 check-tools: $(PUBLISHING)/local-registries
