@@ -1,16 +1,24 @@
+// The Android plugin's own Kotlin compiler is too old to read the library.
+buildscript {
+    dependencies { classpath("org.jetbrains.kotlin:kotlin-gradle-plugin:2.5.0") }
+}
+
 plugins {
-    id("com.android.application") version "8.13.0"
-    kotlin("android") version "2.2.20"
+    id("com.android.application") version "9.5.3"
 }
 
 android {
     namespace = "io.quorumlite.todo"
-    compileSdk = 35
+    compileSdk = 37
     defaultConfig {
         minSdk = 26
-        targetSdk = 35
+        targetSdk = 36 // From 37 on, servers on the local network need a runtime permission.
         ndk { abiFilters += listOf("arm64-v8a", "x86_64") }
         testInstrumentationRunner = "androidx.test.runner.AndroidJUnitRunner"
+    }
+    compileOptions {
+        sourceCompatibility = JavaVersion.VERSION_17
+        targetCompatibility = JavaVersion.VERSION_17
     }
     buildTypes {
         release {
@@ -20,9 +28,7 @@ android {
     }
 }
 
-kotlin { jvmToolchain(17) }
-
 dependencies {
     implementation("io.quorumlite:quorumlite-android:0.4.0")
-    androidTestImplementation("androidx.test:runner:1.6.2")
+    androidTestImplementation("androidx.test:runner:1.7.0")
 }

@@ -21,7 +21,7 @@ from targets import Target
 ANDROID = ROOT / "bindings-uniffi/android"
 KOTLIN = ROOT / "bindings-uniffi/kotlin"
 JAR = KOTLIN / f"target/quorumlite-{project.version()}.jar"
-JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+JAVA = ["java", "--enable-native-access=ALL-UNNAMED", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 
 
 def jar_setting(name):
@@ -29,23 +29,35 @@ def jar_setting(name):
     return re.search(rf"<{name}>(.+?)</{name}>", (KOTLIN / "pom.xml").read_text(), re.S)[1]
 
 
+LIFECYCLE = "androidx.lifecycle:lifecycle-process:2.11.1:aar"
+# Its poms omit the type of these two, so Maven would look for jars. Gradle finds them.
+UNTYPED = ["androidx.arch.core:core-runtime:2.2.0:aar", "androidx.core:core-viewtree:1.0.0:aar"]
 DEPENDENCIES = [
-    f"org.jetbrains.kotlin:kotlin-stdlib:{jar_setting('stdlib.version')}",
+    f"org.jetbrains.kotlin:kotlin-stdlib:{jar_setting('kotlin.version')}",
     f"org.jetbrains.kotlinx:kotlinx-coroutines-android:{jar_setting('coroutines.version')}",
     f"net.java.dev.jna:jna:{jar_setting('jna.version')}:aar",
-    "androidx.lifecycle:lifecycle-process:2.6.2:aar",
+    LIFECYCLE,
 ]
 # The framework of the oldest supported Android, so that nothing newer compiles.
 FRAMEWORK = "org.robolectric:android-all:8.0.0_r4-robolectric-r1"
 
 
-def pom(dependencies, extra):
-    """Each dependency is `group:artifact:version[:type[:classifier]]`."""
+def elements(parts):
     tags = ["groupId", "artifactId", "version", "type", "classifier"]
-    listed = ""
-    for dependency in dependencies:
-        parts = zip(tags, dependency.split(":"), strict=False)
-        listed += f"    <dependency>{''.join(f'<{t}>{v}</{t}>' for t, v in parts)}</dependency>\n"
+    return "".join(f"<{tag}>{part}</{tag}>" for tag, part in zip(tags, parts, strict=False))
+
+
+def pom(dependencies, extra="", excluded=()):
+    """Each dependency is `group:artifact:version[:type[:classifier]]`.
+
+    None of them brings the artifacts in `excluded` with it.
+    """
+    rules = "".join(f"<exclusion>{elements(each.split(':')[:2])}</exclusion>" for each in excluded)
+    rules = rules and f"<exclusions>{rules}</exclusions>"
+    listed = "".join(
+        f"    <dependency>{elements(each.split(':'))}{rules}</dependency>\n"
+        for each in dependencies
+    )
     return f"""<project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.quorumlite</groupId>
@@ -64,7 +76,8 @@ def resolve(*dependencies):
     listing = folder / "files"
     if not listing.exists():
         folder.mkdir(parents=True, exist_ok=True)
-        (folder / "pom.xml").write_text(pom(dependencies, ""))
+        untyped = UNTYPED if LIFECYCLE in dependencies else []
+        (folder / "pom.xml").write_text(pom([*dependencies, *untyped], excluded=untyped))
         goal = ["dependency:build-classpath", f"-Dmdep.outputFile={listing}"]
         run("mvn", "-q", "-B", *goal, cwd=folder)
     return [Path(file) for file in listing.read_text().split(os.pathsep)]
@@ -91,11 +104,10 @@ def read_zip(path):
 def compile_kotlin(name, sources, libraries, plugins=()):
     """Returns the jar."""
     say(f"compiling {name}")
-    out, oldest = BUILD / f"{name}.jar", jar_setting("kotlin.oldest")
+    out, release = BUILD / f"{name}.jar", jar_setting("android.release")
     version = jar_setting("kotlin.version")
     compiler = resolve(f"org.jetbrains.kotlin:kotlin-compiler-embeddable:{version}")
-    options = ["-no-stdlib", "-no-reflect", "-Xjdk-release=11", "-Xsuppress-version-warnings"]
-    options += ["-language-version", oldest, "-api-version", oldest, "-module-name", name]
+    options = ["-no-stdlib", "-no-reflect", f"-Xjdk-release={release}", "-module-name", name]
     options += ["-cp", class_path([*libraries, *resolve(FRAMEWORK)]), "-d", out]
     for plugin in plugins:
         [jar, *_] = resolve(f"org.jetbrains.kotlin:{plugin}:{version}")

@@ -44,17 +44,17 @@ HOST_LIBRARY = TARGET / f"debug/{LIBRARY}.so"
 EXAMPLE = ROOT / "examples/android/src"
 SWIFT = ROOT / "bindings-uniffi/swift"
 
-R8 = "com.android.tools:r8:9.5.29"
+R8 = "com.android.tools:r8:9.6.3"
 AAPT2 = "com.android.tools.build:aapt2:9.5.3-16666295:jar:linux"
-SNIFFER = "org.codehaus.mojo:animal-sniffer:1.28"
+SNIFFER = "org.codehaus.mojo:animal-sniffer:1.29.1"
 SIGNATURE = "net.sf.androidscents.signature:android-api-level-26:8.0.0_r2:signature"
 JUNIT = "junit:junit:4.13.2"
 SERIALIZATION = (
     f"org.jetbrains.kotlinx:kotlinx-serialization-core-jvm:{jar_setting('serialization.version')}"
 )
-ROBOLECTRIC = "org.robolectric:robolectric:4.18.1"
+ROBOLECTRIC = "org.robolectric:robolectric:4.19"
 # Robolectric and AndroidX refer to classes of later versions.
-NEWER_FRAMEWORK = "org.robolectric:android-all:15-robolectric-13954326"
+NEWER_FRAMEWORK = "org.robolectric:android-all:17-robolectric-16653203"
 
 # The C functions in Apple's "Describing use of required reason API".
 REQUIRED_REASONS = {
@@ -125,18 +125,23 @@ def check_api_level(aar):
 
 def java_library():
     """The JDK's core classes. With the whole JDK, R8 would not notice uses of java.awt."""
-    modules = Path(shutil.which("javac")).resolve().parents[1] / "jmods"
+    home, folder = Path(shutil.which("javac")).resolve().parents[1], BUILD / "java"
+    shutil.rmtree(folder, ignore_errors=True)
+    only = ["--include", r"regex:/java\.(base|logging)/.+/.+\.class"]
+    run(home / "bin/jimage", "extract", "--dir", folder, *only, home / "lib/modules")
     classes = {
-        name.removeprefix("classes/"): content
-        for module in ("java.base", "java.logging")
-        for name, content in read_zip(modules / f"{module}.jmod").items()
-        if re.fullmatch(r"classes/.+/.+\.class", name)
+        path.relative_to(module).as_posix(): path.read_bytes()
+        for module in folder.iterdir()
+        for path in module.rglob("*.class")
     }
     return write_zip(BUILD / "java.jar", classes, compression=0)
 
 
 def shrink(name, inputs, keep, *options):
     """Runs R8 with only the rules that the inputs bring, and `keep` as the entry points."""
+    # Unlike Gradle, Maven also resolves the classless jars that describe multiplatform libraries.
+    metadata = "META-INF/kotlin-project-structure-metadata.json"
+    inputs = [file for file in inputs if metadata not in read_zip(file)]
     rules = [read_zip(file).get("proguard.txt", b"") for file in inputs if file.suffix == ".aar"]
     # Gradle generates the R classes.
     rules += [keep.encode(), b"-dontwarn androidx.**.R$*"]

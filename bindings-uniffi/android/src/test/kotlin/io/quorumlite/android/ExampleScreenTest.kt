@@ -25,7 +25,7 @@ class ExampleScreenTest {
 
     private fun TodoActivity.submit(vararg texts: String) {
         eventually { views<EditText>().size == texts.size }
-        views<EditText>().zip(texts) { field, text -> field.setText(text) }
+        for ((field, text) in views<EditText>().zip(texts)) field.setText(text)
         views<Button>().single().performClick()
     }
 
