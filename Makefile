@@ -1,8 +1,8 @@
 # `make help` lists the main targets. docs/testing.md describes the test stages.
 #
 # Requires Rust 1.100, a C compiler and Python 3.15+ (PYTHON=python3.15 chooses one before .venv exists). The other
-# packages are tested if their tools are installed: Node.js 26+; a JDK 17+ and Maven; Swift 6.
-# The extension's guide needs Go 1.22+, the sqlite3 shell and SQLite's header. The check for Windows needs MinGW.
+# packages are tested if their tools are installed: Node.js 26+; JDK 25+ and Maven 3.10+; Swift 6.
+# The extension's guide needs Go 1.27+, the sqlite3 shell and SQLite's header. The check for Windows needs MinGW.
 # The test of the Android library needs Maven and QEMU (qemu-user-static).
 
 PYTHON ?= python3

@@ -213,6 +213,7 @@ def main() -> None:
         "Node.js": ["node", str(HERE / "member.mjs")],
         "Kotlin": [
             str(java) if java.exists() else "java",
+            "--enable-native-access=ALL-UNNAMED",
             "-Xmx256m",
             "-cp",
             options.class_path,

@@ -18,6 +18,7 @@ import project
 from project import ROOT, WORK, PackagingError, run, say
 
 JAVA_SOURCES = ROOT / "tools/packaging/java"
+NATIVE_ACCESS = "--enable-native-access=ALL-UNNAMED"
 JAVA_OUTPUT = {"App": "70 left\nann 70\nSQLITE_CONSTRAINT_PRIMARYKEY\n", "Jdbc": "42\n"}
 
 
@@ -87,13 +88,13 @@ def compile_java(dist, home):
     run(*maven, "dependency:copy-dependencies", "-DoutputDirectory=app", cwd=home)
     class_path = os.pathsep.join(map(str, home.glob("app/*.jar")))
     sources = ["App.java", *JAVA_SOURCES.glob("*.java")]
-    run("javac", "--release", "11", "-cp", class_path, "-d", "classes", *sources, cwd=home)
+    run("javac", "--release", "25", "-cp", class_path, "-d", "classes", *sources, cwd=home)
     run("jar", "cf", "app/app.jar", "-C", "classes", ".", cwd=home)
 
 
 def java(dist, home):
     compile_java(dist, home)
-    command = ["java", "-cp", os.pathsep.join(map(str, home.glob("app/*.jar")))]
+    command = ["java", NATIVE_ACCESS, "-cp", os.pathsep.join(map(str, home.glob("app/*.jar")))]
     for name, expected in JAVA_OUTPUT.items():
         if (printed := run(*command, name, cwd=home, capture=True)) != expected:
             raise PackagingError(f"{name} printed {printed!r} instead of {expected!r}")
