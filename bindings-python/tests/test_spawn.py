@@ -1,3 +1,4 @@
+import atexit
 import multiprocessing
 import multiprocessing.util
 from multiprocessing.connection import Connection
@@ -43,19 +44,21 @@ open_until_the_end = []
 def end_with_a_node_open(where: str, pipe: Connection) -> None:
     node = quorumlite.open(where)
     open_until_the_end.append(node)
+    atexit.register(lambda: pipe.send(node.closed))
+    multiprocessing.util.Finalize(None, lambda: pipe.send(node.closed), exitpriority=0)
     # The last one of all.
     multiprocessing.util.Finalize(None, lambda: pipe.send(node.closed), exitpriority=-1000)
 
 
 @pytest.mark.parametrize("method", ["spawn", "forkserver"])
 def test_a_worker_that_ends_closes_its_nodes(tmp_path: Path, method: str) -> None:
-    """A forked worker skips atexit; a spawned worker runs it later."""
+    """It does so after the application's exit handlers and finalizers, which may use them."""
     if method not in multiprocessing.get_all_start_methods():
         pytest.skip(f"this system has no {method}")
     context = multiprocessing.get_context(method)
     pipe, theirs = context.Pipe()
     worker = context.Process(target=end_with_a_node_open, args=(str(tmp_path / "n"), theirs))
     worker.start()
-    assert pipe.recv() == (method == "forkserver")
+    assert [pipe.recv() for _ in range(3)] == [False, False, True]
     worker.join()
     assert worker.exitcode == 0

@@ -1,7 +1,7 @@
 """Closes open nodes at process exit, also in children of ``multiprocessing`` and Celery.
 
-Forked children exit through ``os._exit``, which skips ``atexit`` but follows the finalizers of
-``multiprocessing`` and the shutdown signal of Celery.
+Forked children do not run the ``atexit`` handlers that they inherit. They do run the finalizers of
+``multiprocessing``, which are the last step of any of its workers, or Celery's shutdown signal.
 """
 
 import atexit
@@ -29,13 +29,12 @@ def prepare() -> None:
     _registered = os.getpid()
     if celery := sys.modules.get("celery.signals"):
         celery.worker_process_shutdown.connect(_on_worker_shutdown)
-    # One that was spawned has atexit, whose handlers come later and may use open nodes.
-    if "--multiprocessing-fork" in sys.orig_argv:
-        return
     util = sys.modules.get("multiprocessing.util")
     process = sys.modules.get("multiprocessing.process")
     if util and process and process.parent_process():
         util.Finalize(None, _quorumlite._shutdown, exitpriority=_LAST)
+        # It would come before the application's finalizers, which may use open nodes.
+        atexit.unregister(_quorumlite._shutdown)
 
 
 # Handlers run last in, first out: those of the user, registered later, still find open nodes.
