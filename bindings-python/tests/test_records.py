@@ -1,5 +1,6 @@
 """Result records behave like dataclasses, although importing the package creates none."""
 
+import copy
 import dataclasses
 import pickle
 import subprocess
@@ -17,6 +18,7 @@ def test_records_behave_as_frozen_dataclasses() -> None:
     record = ContentHash(index=1, hash="a")
     assert {record} == {ContentHash("a", 1), pickle.loads(pickle.dumps(record))}
     assert repr(dataclasses.replace(record, index=2)) == "ContentHash(hash='a', index=2)"
+    assert copy.replace(record, index=2) == ContentHash("a", 2)
     assert dataclasses.asdict(Own("a", 1)) == {"hash": "a", "index": 1}
     with pytest.raises(AttributeError):
         record.index = 2  # type: ignore[misc]

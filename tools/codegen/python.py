@@ -34,7 +34,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Literal, TypedDict, cast, final
+from typing import Any, Literal, TypeAlias, TypedDict, cast, final
 lazy from datetime import datetime
 
 from ._ready import Ready
@@ -149,8 +149,9 @@ def parameters(options: list[Field]) -> str:
 
 
 def enum_alias(enum: Type):
-    names = ", ".join(f'"{variant.name}"' for variant in enum.fields)
-    yield f"\ntype {enum.name} = Literal[{names}]"
+    # A union of literals, because stubtest compares it with the object at run time.
+    literals = [f'Literal["{variant.name}"]' for variant in enum.fields]
+    yield f"\n{enum.name}: TypeAlias = {' | '.join(literals)}"
     yield docstring(STYLE.doc(enum), "")
 
 

@@ -5,7 +5,7 @@ import os
 import sqlite3
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 from urllib.parse import unquote, urlsplit
 
 from . import _quorumlite
@@ -14,7 +14,7 @@ from ._errors import ConfigError, Error, NotSupportedError, OperationalError
 from ._node import open, open_shared
 from ._sync.database import Database
 
-type Source = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Database | AsyncDatabase
+Source: TypeAlias = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Database | AsyncDatabase
 """A directory, ``":memory:"``, a URL, or an open node or one of its databases."""
 
 NODE_OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout", "consistency"}

@@ -6,27 +6,27 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Literal, TypedDict, cast, final
+from typing import Any, Literal, TypeAlias, TypedDict, cast, final
 lazy from datetime import datetime
 
 from ._ready import Ready
 from ._record import Record
 from ._types import Path
 
-type Role = Literal["voter", "learner"]
+Role: TypeAlias = Literal["voter"] | Literal["learner"]
 """A node's role in its cluster."""
 
-type Consistency = Literal["none", "session", "acknowledged", "linearizable"]
+Consistency: TypeAlias = Literal["none"] | Literal["session"] | Literal["acknowledged"] | Literal["linearizable"]
 """How fresh the result of a read must be."""
 
-type Rights = Literal["read", "write"]
+Rights: TypeAlias = Literal["read"] | Literal["write"]
 """What a device may do with its token."""
 
-type TransactionMode = Literal["optimistic", "deferred", "immediate"]
+TransactionMode: TypeAlias = Literal["optimistic"] | Literal["deferred"] | Literal["immediate"]
 """When a transaction takes the write lock: never unless it grows large (``optimistic``), at its
 first write (``deferred``) or at its first statement (``immediate``)."""
 
-type BackupFormat = Literal["sqlite", "sql"]
+BackupFormat: TypeAlias = Literal["sqlite"] | Literal["sql"]
 """The file format of a backup."""
 
 

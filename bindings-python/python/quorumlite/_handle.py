@@ -1,6 +1,6 @@
 """``Handle``: the base of the classes that wrap a native object."""
 
-from typing import ClassVar, Self
+from typing import Any, ClassVar, Self
 
 
 class Handle[Native]:
@@ -8,6 +8,7 @@ class Handle[Native]:
 
     __slots__ = ("_native", "_owner")
 
+    __type_params__: ClassVar[tuple[Any, ...]]  # Python sets it, but stubtest does not know that.
     _CREATED_BY: ClassVar[str]
     _native: Native
     # Keeps the node or transaction alive: garbage collection would close it.

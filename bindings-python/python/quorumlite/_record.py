@@ -6,13 +6,14 @@ when a record is inspected as a data class, as ``dataclasses.asdict`` and FastAP
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NoReturn, dataclass_transform
+from typing import TYPE_CHECKING, Any, NoReturn, Self, dataclass_transform
 
 if TYPE_CHECKING:
 
     @dataclass_transform(frozen_default=True)
     class Record:
         def __init__(self, *args: Any, **kwargs: Any) -> None: ...
+        def __replace__(self, /, **changes: Any) -> Self: ...
 
 else:
 
@@ -45,6 +46,9 @@ else:
                 raise TypeError(f"{type(self).__name__} takes {', '.join(names)}")
             values = (*args, *(kwargs[name] for name in names[len(args) :]))
             vars(self).update(zip(names, values, strict=True))
+
+        def __replace__(self, /, **changes: Any) -> Self:
+            return type(self)(**vars(self) | changes)
 
         def __setattr__(self, name: str, value: object) -> NoReturn:
             raise AttributeError(f"cannot change the field {name!r}")

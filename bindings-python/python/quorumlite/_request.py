@@ -1,7 +1,7 @@
 """``Request``: a call that is awaited, or used with ``async with``."""
 
 from collections.abc import AsyncIterator, Coroutine, Generator
-from typing import Any, final
+from typing import Any, ClassVar, final
 
 from ._quorumlite import Rows
 
@@ -11,6 +11,7 @@ class Request[T](Coroutine[Any, Any, T]):
 
     __slots__ = ("_coroutine", "_result")
 
+    __type_params__: ClassVar[tuple[Any, ...]]  # Python sets it, but stubtest does not know that.
     _result: T
 
     def __init__(self, coroutine: Coroutine[Any, Any, T]) -> None:

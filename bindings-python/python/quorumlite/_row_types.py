@@ -16,7 +16,7 @@ from uuid import UUID
 from ._errors import DataError
 from ._quorumlite import Row, Rows
 
-type _Convert = Callable[[Any], object]
+_Convert = Callable[[Any], object]
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeAlias, TypeVar
 
 from ._errors import InterfaceError
 from ._quorumlite import Operation
@@ -16,7 +16,8 @@ from ._quorumlite import Operation
 IS_ASYNC = True
 """Marks code that ``scripts/generate_sync.py`` leaves out of the synchronous classes."""
 
-type MaybeAwaitable[T] = T | Awaitable[T]
+_T = TypeVar("_T")
+MaybeAwaitable: TypeAlias = _T | Awaitable[_T]
 
 
 async def maybe_await(result: object) -> object:

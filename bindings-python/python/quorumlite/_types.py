@@ -2,12 +2,14 @@
 
 import os
 from collections.abc import Mapping, Sequence
-from typing import Any, Protocol
-lazy from array import array
-lazy from datetime import date
-lazy from uuid import UUID
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
-type Value = int | float | str | bytes | bytearray | memoryview | None
+if TYPE_CHECKING:
+    from array import array
+    from datetime import date
+    from uuid import UUID
+
+Value: TypeAlias = int | float | str | bytes | bytearray | memoryview | None
 """A value that is stored as it is. A ``bool`` is an ``int``."""
 
 
@@ -18,14 +20,18 @@ class _Array(Protocol):
     def ndim(self) -> int: ...
 
 
-type Param = Value | date | UUID | list[float] | tuple[float, ...] | array[float] | _Array
-"""A value that can be bound. docs/guides/types.md has the stored form of each type."""
+if TYPE_CHECKING:
+    Param: TypeAlias = Value | date | UUID | list[float] | tuple[float, ...] | array[float] | _Array
+    """A value that can be bound. docs/guides/types.md has the stored form of each type."""
+else:
+    # Importing these types would make importing the package slower.
+    Param = Value | object
 
-type Params = Sequence[Param] | Mapping[str, Param] | None
+Params: TypeAlias = Sequence[Param] | Mapping[str, Param] | None
 """A sequence binds to ``?``, a mapping to ``:name``, ``@name`` or ``$name``."""
 
-type Statement = str | tuple[str] | tuple[str, Params] | list[Any]
+Statement: TypeAlias = str | tuple[str] | tuple[str, Params] | list[Any]
 """A statement of a batch: ``"sql"`` or ``("sql", params)``."""
 
-type Path = str | os.PathLike[str]
+Path: TypeAlias = str | os.PathLike[str]
 """The path of a file or a directory."""
