@@ -89,8 +89,9 @@ def test_fastapi(tmp_path: Path, free_port: Callable[[], int]) -> None:
         second = ask("POST", url(http + 2), b"still here")
         assert ask("GET", url(http + 3)) == [first, second]
         assert ask("DELETE", f"{url(http + 3)}/1") is None
-        with pytest.raises(urllib.error.HTTPError, match="404"):
+        with pytest.raises(urllib.error.HTTPError, match="404") as refusal:
             ask("DELETE", f"{url(http + 2)}/1")
+        refusal.value.close()
         for server in servers[1:]:
             server.terminate()
             printed, _ = server.communicate(timeout=HANG)
