@@ -8,8 +8,6 @@ catches up. At the end everything that was acknowledged must be there exactly on
 of all three must have the same hash: only then is the exit status 0.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import itertools

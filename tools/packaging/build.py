@@ -37,7 +37,7 @@ def compile_all(targets, kinds, jobs, wheels):
             if interpreter := native.free_threaded_python():
                 compiler.wheel(wheels, interpreter)
             else:
-                say("NOT BUILT: the free-threaded wheel, for which python3.14t must be here")
+                say("NOT BUILT: the free-threaded wheel, for which python3.15t must be here")
         if "npm" in kinds:
             compiler.node()
         if "maven" in kinds or ("swift" in kinds and target.is_glibc):

@@ -49,7 +49,7 @@ def python(dist, home):
     (home / "member.py").write_text(pages.code("python", "python cluster"))
     cluster(home, interpreter, "-u", "member.py")
 
-    run(*pip, "pytest>=8")
+    run(*pip, "pytest>=9.2")
     shutil.copytree(ROOT / "tests/conformance", home / "tests/conformance")
     shutil.copytree(ROOT / "bindings-python/tests", home / "python/tests")
     run(interpreter, "-m", "pytest", "--quiet", "python/tests/test_conformance.py", cwd=home)

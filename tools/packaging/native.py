@@ -63,7 +63,7 @@ class Compiler:
         self._build("quorumlite-cli", ["--bin", "quorumlite"], ["quorumlite"], static)
 
     def wheel(self, out, interpreter=None):
-        """One for CPython 3.10 and later; or one for `interpreter`, which has no GIL.
+        """One for CPython 3.15 and later; or one for `interpreter`, which has no GIL.
 
         The extension must have been compiled.
         """
@@ -117,4 +117,4 @@ def in_parallel(targets, jobs, work):
 
 
 def free_threaded_python():
-    return shutil.which(os.environ.get("FREE_THREADED_PYTHON", "python3.14t"))
+    return shutil.which(os.environ.get("FREE_THREADED_PYTHON", "python3.15t"))

@@ -8,7 +8,7 @@ import hashlib
 import json
 import re
 import uuid
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import project
@@ -156,7 +156,7 @@ def sbom(targets):
         component = {"type": "library", "bom-ref": url, "name": name, "version": version}
         components.append(component | {"purl": url, "licenses": [{"expression": "MIT"}]})
     content = hashlib.sha256(json.dumps(components).encode()).digest()
-    time = datetime.fromtimestamp(project.epoch(), timezone.utc)
+    time = datetime.fromtimestamp(project.epoch(), UTC)
     document = {
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",

@@ -52,7 +52,7 @@ def write_tiny_packages(dist):
     """All but the crates, which need a workspace."""
     metadata, stem = "Metadata-Version: 2.1\nName: quorumlite\nVersion: 1.0\n", "quorumlite-1.0"
     for platform in ("win_amd64", "macosx_11_0_arm64"):
-        wheel = dist / f"python/{stem}-cp310-abi3-{platform}.whl"
+        wheel = dist / f"python/{stem}-cp315-abi3-{platform}.whl"
         write_zip(wheel, {f"{stem}.dist-info/METADATA": metadata})
     sources = {f"{stem}/PKG-INFO": metadata, f"{stem}/pyproject.toml": ""}
     write_tar(dist / f"python/{stem}.tar.gz", sources)
