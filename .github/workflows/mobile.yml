@@ -52,8 +52,10 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/download-artifact@v4
         with: { name: android, path: target/android }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: 25 }
       - uses: gradle/actions/setup-gradle@v4
-        with: { gradle-version: "8.14" }
+        with: { gradle-version: "9.6.0" }
       - run: sudo chmod a+rw /dev/kvm
       - run: gradle -p examples/android assembleRelease
       - uses: reactivecircus/android-emulator-runner@v2

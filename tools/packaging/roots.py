@@ -149,17 +149,6 @@ def musl_node():
     return cached("musl-node", make)
 
 
-def windows(name, package):
-    """A plain folder with conda-forge's Windows build of `package`."""
-    folder = ROOTS / f"windows-{name}"
-    if not (folder / "ready").exists():
-        shutil.rmtree(folder, ignore_errors=True)
-        create = ["micromamba", "create", "--quiet", "--yes", "--always-copy", "-c", "conda-forge"]
-        run(*create, "--platform", "win-64", "--prefix", folder, package, capture=True)
-        (folder / "ready").touch()
-    return folder
-
-
 def windows_java():
     """The path of a java.exe. It is from PyPI, because conda-forge's was not yet Java 25."""
     folder = ROOTS / "windows-java-25"

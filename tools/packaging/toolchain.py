@@ -86,20 +86,15 @@ def std_sources():
     """The folder `library` of the sources of this very compiler."""
     if "RUST_SRC" in os.environ:
         return Path(os.environ["RUST_SRC"]).resolve()
-    version = run("rustc", "--version", capture=True).split()[1]
-    fetched = WORK / f"rust-src-{version}"
-    places = [folder / "lib/rustlib/src/rust/library" for folder in (sysroot(), fetched)]
-    if not any(place.is_dir() for place in places) and shutil.which("micromamba"):
-        create = ["micromamba", "create", "--quiet", "--yes", "--no-deps", "--prefix", fetched]
-        run(*create, "--channel", "conda-forge", f"rust-src={version}", capture=True)
-    for place in places:
-        if place.is_dir():
-            return place
-    raise PackagingError(
-        "Rust's standard library is here neither for this target nor as sources: "
-        "`rustup component add rust-src`, or set RUST_SRC to the folder `library` of "
-        f"Rust {version}, or install micromamba, by which it is fetched from conda-forge"
-    )
+    sources = sysroot() / "lib/rustlib/src/rust/library"
+    if not sources.is_dir() and shutil.which("rustup"):
+        run("rustup", "component", "add", "rust-src", capture=True)
+    if not sources.is_dir():
+        raise PackagingError(
+            "Rust's standard library is here neither for this target nor as sources: install "
+            "Rust with rustup, or set RUST_SRC to the folder `library` of this compiler's sources"
+        )
+    return sources
 
 
 @functools.cache
