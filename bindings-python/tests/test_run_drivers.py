@@ -232,7 +232,9 @@ def test_jdbc_in_two_class_loaders(version: str) -> None:
                 }
             }
         }""")
-    command = ["java", "Main.java", f"sqlite-jdbc-{version}.jar", SQL]
+    # Without the option, Java warns when sqlite-jdbc loads its own library.
+    java = ["java", "--enable-native-access=ALL-UNNAMED"]
+    command = [*java, "Main.java", f"sqlite-jdbc-{version}.jar", SQL]
     if IS_LINUX:
         agent = f"JAVA_TOOL_OPTIONS=-agentpath:{EXTENSION}={inert_extension()}"
         check_refused(*RUN, "env", agent, *command, reason="sqlite-jdbc cannot use the VFS")
