@@ -40,6 +40,7 @@ VALGRIND = [
     # Valgrind misreads Python's own allocator. This choice affects neither SQLite nor the VFS.
     *["env", "PYTHONMALLOC=malloc_debug", "valgrind"],
     *["--error-exitcode=9", "--fair-sched=yes", "--num-callers=30"],
+    f"--suppressions={Path(__file__).with_name('valgrind.supp')}",
     *["--leak-check=full", "--show-leak-kinds=definite", "--errors-for-leak-kinds=definite"],
 ]
 

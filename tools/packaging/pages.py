@@ -192,10 +192,14 @@ def rustc_with_the_workspace():
     command = ["rustc", "--edition=2024", "-Cstrip=symbols", "src/main.rs"]
     for message in map(json.loads, lines):
         command += [f"-L{path}" for path in message.get("linked_paths", [])]
-        name = message.get("target", {}).get("name")
+        if message["reason"] != "compiler-artifact":
+            continue
+        # Cargo builds each crate in a folder of its own.
+        folders = {Path(file).parent for file in message["filenames"]}
+        command += [f"-Ldependency={folder}" for folder in sorted(folders)]
+        name = message["target"]["name"]
         if name in ("quorumlite", "serde", "tokio") and message["target"]["kind"] == ["lib"]:
             command.append(f"--extern={name}={message['filenames'][0]}")
-            command.append(f"-Ldependency={Path(message['filenames'][0]).parent}")
     return shlex.join(command)
 
 
