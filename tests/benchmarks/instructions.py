@@ -2,6 +2,8 @@
 
 instructions.py check CARGO_FLAGS...   fails where a count has risen too much
 instructions.py write CARGO_FLAGS...   keeps the counts in instructions.json
+
+Write them on an idle machine. On a busy one, the group of 64 writes is split into two commits.
 """
 
 import json
