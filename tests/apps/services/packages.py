@@ -12,7 +12,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[3]
 ENV = {k: v for k, v in os.environ.items() if not re.match("QUORUMLITE_|PYTHON|NODE_OPTIONS", k)}
 # Some drivers contain SQLite, which compiles much sooner with little optimization.
-QUICKLY = {"CFLAGS": "-O1", "CXXFLAGS": "-O1"}
+# isolated-vm 5 uses `uint32_t` without its header, which GCC 16's other headers no longer include.
+COMPILER_FLAGS = {"CFLAGS": "-O1", "CXXFLAGS": "-O1 -include cstdint"}
 
 
 def run(*command, **options):
@@ -80,6 +81,9 @@ class Npm(Packages):
         (home / "package.json").write_text('{"private": true, "type": "module"}\n')
         flags = ["--loglevel=error", "--no-audit", "--no-fund"]
         run("npm", "install", "--ignore-scripts", *flags, *self.names, cwd=home, env=env)
+        # sqlite3 5 builds with node-gyp 8, which imports distutils. Python 3.12 has removed that.
+        python = run("uv", "python", "find", "--no-project", "3.11").strip()
+        env = env | {"NODE_GYP_FORCE_PYTHON": python}
         # Other packages' scripts download or compile things that the scenarios do not use.
         run("npm", "rebuild", *flags, "sqlite3", "better-sqlite3", *self.scripts, cwd=home, env=env)
 
@@ -186,7 +190,7 @@ def install(home, packages, options):
             shutil.rmtree(home, ignore_errors=True)
             home.mkdir()
             for kind in packages:
-                kind.install(home, QUICKLY | env, options)
+                kind.install(home, COMPILER_FLAGS | env, options)
             stamp.write_text(wanted)
         for kind in packages:
             kind.refresh(home)
