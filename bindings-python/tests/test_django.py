@@ -2,6 +2,8 @@
 
 import hashlib
 import textwrap
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -235,12 +237,39 @@ def test_the_node_stays_open_between_requests(shop: Any) -> None:
     assert printed.split() == ["False", "n7", "1"]
 
 
-def test_exclusive_refuses_a_directory_in_use(shop: Any, tmp_path: Path) -> None:
+@pytest.mark.parametrize("has_other_worker", [False, True])
+def test_a_worker_starts_without_a_majority_and_then_votes(
+    shop: Any, tmp_path: Path, free_port: Any, has_other_worker: bool
+) -> None:
+    peers = [f"127.0.0.1:{free_port()}" for _ in range(2)]
+    ours, theirs = ({"listen": peer, "peers": peers, "secret": "s"} for peer in peers)
+    with ThreadPoolExecutor() as pool:
+        opening = pool.submit(quorumlite.open, tmp_path / "other", **theirs)
+        with quorumlite.open(tmp_path / "data", **ours) as first, opening.result() as second:
+            first.execute("CREATE TABLE t(a)", timeout=HANG)
+            second.execute("INSERT INTO t VALUES (1)", timeout=HANG)
+
+    with quorumlite.open(tmp_path / "data", **ours) if has_other_worker else nullcontext():
+        printed = shop(
+            f"""
+            import quorumlite
+            connection.start_node()
+            with quorumlite.open("other", **{theirs}, timeout={HANG}) as other:
+                other.execute("INSERT INTO t VALUES (2)")
+                print(other.query_value("SELECT count(*) FROM t"))
+            """,
+            repr(ours),
+        )
+    assert printed == "2\n"
+
+
+@pytest.mark.parametrize("method", ["ensure_connection", "start_node"])
+def test_exclusive_refuses_a_directory_in_use(shop: Any, tmp_path: Path, method: str) -> None:
     with quorumlite.open(tmp_path / "data"):
         printed = shop(
-            """
+            f"""
             try:
-                connection.ensure_connection()
+                connection.{method}()
             except DatabaseError as e:
                 print(e.__cause__.code)
             """,

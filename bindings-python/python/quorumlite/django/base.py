@@ -9,7 +9,7 @@ from django.utils.asyncio import async_unsafe  # type: ignore[import-untyped]
 
 from .. import dbapi2
 from .._async.database import AsyncDatabase
-from .._driver import NODE_OPTIONS
+from .._driver import NODE_OPTIONS, Source
 from .._sync.database import Database
 from . import _nodes
 from .client import DatabaseClient
@@ -22,22 +22,38 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
     client_class = DatabaseClient
     creation_class = DatabaseCreation
 
+    def start_node(self) -> None:
+        """Open the node now, so that it votes even if this server gets no requests.
+
+        Call this in ``wsgi.py`` or ``asgi.py``. Unlike ``ensure_connection``, it runs no query, so
+        it needs no majority after the node's first start. That matters because gunicorn stops all
+        its workers if one fails to start. The node stays open until the process exits.
+
+        Raises:
+            django.db.DatabaseError: The node cannot be opened. Its cause is a ``quorumlite.Error``.
+        """
+        with self.wrap_database_errors:
+            self._open_source(self.get_connection_params())
+
     @async_unsafe
     def get_new_connection(self, conn_params: dict[str, Any]) -> Any:
         """Connect; the first connection of the process opens the node."""
+        source, options = self._open_source(conn_params)
+        connection = dbapi2.connect(source, **options)
+        # Django adds its functions and settings to the result of `sqlite3.connect`.
+        return super().get_new_connection({"database": "", "factory": lambda *_, **__: connection})
+
+    def _open_source(self, conn_params: dict[str, Any]) -> tuple[Source, dict[str, Any]]:
+        """Return the arguments of `dbapi2.connect`. Opens the node if it outlives a connection."""
         if "database" in self.settings_dict["OPTIONS"]:
             # Django would use it in place of NAME, and so open a new, empty directory.
             raise ImproperlyConfigured('choose one of the node\'s databases with the option "db"')
         options = dict(conn_params)
-        database: Any = os.fspath(options.pop("database"))
+        name = os.fspath(options.pop("database"))
         if isinstance(options.get("db"), (Database, AsyncDatabase)):
-            database = options.pop("db")
+            return options.pop("db"), options
         # A private database in memory, or a file: URI, lasts only as long as its connection.
-        elif database != ":memory:" and (
-            not database.startswith("file:") or self.is_in_memory_db()
-        ):
-            ours = {name: options.pop(name) for name in NODE_OPTIONS & options.keys()}
-            database = _nodes.opened(database, timeout=options.pop("node_timeout", None), **ours)
-        connection = dbapi2.connect(database, **options)
-        # Django adds its functions and settings to the result of `sqlite3.connect`.
-        return super().get_new_connection({"database": "", "factory": lambda *_, **__: connection})
+        if name == ":memory:" or (name.startswith("file:") and not self.is_in_memory_db()):
+            return name, options
+        ours = {option: options.pop(option) for option in NODE_OPTIONS & options.keys()}
+        return _nodes.opened(name, timeout=options.pop("node_timeout", None), **ours), options

@@ -10,4 +10,4 @@ quorumlite.start_logging("info")
 application = get_wsgi_application()
 
 # Join the cluster now, instead of at the first request.
-connection.ensure_connection()
+connection.start_node()
