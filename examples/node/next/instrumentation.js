@@ -1,6 +1,6 @@
 export async function register() {
   if (process.env.NEXT_RUNTIME === "nodejs") {
-    const { database } = await import("./app/database.js");
-    await database();
+    const { startNode } = await import("./app/database.js");
+    await startNode().catch(console.error);
   }
 }
