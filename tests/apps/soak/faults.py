@@ -184,6 +184,9 @@ def full_disk(run, victim):
     run.allow([victim], "", ["SQLITE_FULL", *NO_MAJORITY])
     run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])  # A driver's forms of those.
     run.allow([victim], "write", ["SQLITE_BUSY"])  # As during a partition.
+    # A node that frees some space continues briefly. So one query of a request can succeed late and
+    # the next time out, and gunicorn kills that worker after 30 s. It may be the node's owner.
+    run.allow([victim], "", CONNECTION)
     allow_conflicts(run, victim)  # A full leader hands over to another voter.
     run.allow([victim], "standby", REPLACED)
     run.allow([victim], "standby upload", ["ENOSPC"])  # The application's own write of a file.
