@@ -15,6 +15,7 @@ import secrets
 import signal
 import sqlite3
 import time
+from pathlib import Path
 
 import quorumlite
 from common import CheckError, check
@@ -190,6 +191,8 @@ def full_disk(run, victim):
     allow_conflicts(run, victim)  # A full leader hands over to another voter.
     run.allow([victim], "standby", REPLACED)
     run.allow([victim], "standby upload", ["ENOSPC"])  # The application's own write of a file.
+    log = Path(f"{victim.name}.log")
+    log_start = log.stat().st_size
     path = victim.disk / "filler"
     with path.open("wb", buffering=0) as filler:
 
@@ -207,6 +210,9 @@ def full_disk(run, victim):
             paused()
             time.sleep(1)
     path.unlink()
+    logged = log.read_bytes()[log_start:]
+    has_crashed = logged.count(b"Booting worker") > logged.count(b"WORKER TIMEOUT")
+    check(not has_crashed, f"a worker has exited on the full disk: see {log}")
 
 
 def hung_disk(run, victim):
