@@ -44,7 +44,7 @@ if let binary {
         // Swift's Observation library refers to a symbol that its runtime does not export.
         .unsafeFlags(["-Xlinker", "--allow-shlib-undefined"], .when(platforms: [.linux])),
         // GNU ld 2.44, which Debian's Swift uses, silently links wrong code if SQLite was compiled
-        // with a newer assembler, such as that of binutils 2.46. Every Swift toolchain has lld.
+        // with a newer assembler, such as that of binutils 2.46. lld comes with Swift.
         .unsafeFlags(["-use-ld=lld"], .when(platforms: [.linux])),
     ]
 }

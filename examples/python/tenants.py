@@ -47,7 +47,7 @@ class Entry(NewEntry):
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-    """Open the node, and bring all tenants up to date with the migrations."""
+    """Open the node. That needs no majority, so a worker can start during an outage."""
     cluster = {}
     if "DB_LISTEN" in os.environ:
         cluster = {
@@ -56,19 +56,24 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
             "secret": os.environ["DB_SECRET"],
         }
     async with aio.open(os.environ.get("DB_DIR", "data/tenants"), **cluster) as node:
-        await node.migrate_databases("tenants/*", MIGRATIONS)
         app.state.node = node
+        app.state.is_migrated = False
         yield
 
 
 app = FastAPI(lifespan=lifespan)
 
 
-async def opened(request: Request) -> aio.AsyncNode:
-    return request.app.state.node
+async def migrated_node(request: Request) -> aio.AsyncNode:
+    """Bring all tenants up to date with the migrations, at this worker's first request."""
+    state = request.app.state
+    if not state.is_migrated:
+        await state.node.migrate_databases("tenants/*", MIGRATIONS)
+        state.is_migrated = True
+    return state.node
 
 
-Node = Annotated[aio.AsyncNode, Depends(opened)]
+Node = Annotated[aio.AsyncNode, Depends(migrated_node)]
 
 
 async def database_of(tenant: UUID, node: Node) -> aio.AsyncDatabase:
@@ -127,9 +132,9 @@ async def list_entries(db: Database) -> list[Entry]:
 
 
 @app.get("/status")
-async def status(node: Node) -> dict[str, str | int | None]:
-    """Report this server's role, and how many servers may fail."""
-    now = node.status()
+async def status(request: Request) -> dict[str, str | int | None]:
+    """Report this server's role, and how many servers may fail. It needs no majority."""
+    now = request.app.state.node.status()
     return {"state": now.state, "failures_tolerated": now.failures_tolerated}
 
 

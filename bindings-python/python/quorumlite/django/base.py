@@ -25,9 +25,10 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
     def start_node(self) -> None:
         """Open the node now, so that it votes even if this server gets no requests.
 
-        Call this in ``wsgi.py`` or ``asgi.py``. Unlike ``ensure_connection``, it runs no query, so
-        it needs no majority after the node's first start. That matters because gunicorn stops all
-        its workers if one fails to start. The node stays open until the process exits.
+        Call this in ``wsgi.py``. Unlike ``ensure_connection``, it runs no query, so it needs no
+        majority after the node's first start. That matters because gunicorn stops all its workers
+        if one fails to start. The node stays open until the process exits. This does nothing if
+        ``NAME`` is ``:memory:`` or a ``file:`` URI, whose node lasts as long as one connection.
 
         Raises:
             django.db.DatabaseError: The node cannot be opened. Its cause is a ``quorumlite.Error``.
