@@ -148,7 +148,10 @@ class Application:
         raise NotImplementedError
 
     def finish(self, keys):
-        """Uses other features at the end. The stored `keys` and the set of databases must stay."""
+        """Uses other features at the end. The stored `keys` and the databases must stay.
+
+        Returns the paths of the databases that this adds, if any.
+        """
 
     def forget_session(self):
         self.credentials = {}

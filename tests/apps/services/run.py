@@ -244,7 +244,7 @@ class Run:
                 self.check_login()
             names = {name for name, *_ in successor.content()}
             check(names, "the application has no database")
-            self.application.finish(keys)
+            names.update(self.application.finish(keys) or ())
         if not active.process:
             active.start()
             self.wait_for(f"{active.name} to be a standby", lambda: "standby" in active.state())

@@ -1,4 +1,4 @@
-"""Bluesky's personal data server: a database for each account, created and deleted at run time."""
+"""Bluesky's personal data server: a database for each account, created and moved at run time."""
 
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -29,7 +29,7 @@ class Pds(Application):
     title = "Bluesky PDS"
     language = "Node.js"
     instances = "No"
-    packages = (Npm("@atproto/pds@0.5.35"),)
+    packages = (Npm("@atproto/pds@0.7.3"),)
     command = "node server.js"
     databases = ("data/",)
     files = ("data", "blobs")
@@ -105,8 +105,9 @@ class Pds(Application):
         return [record["value"]["text"] for page in pages for record in page]
 
     def finish(self, keys):
-        account = self.create_account("leaving")
-        self.post(account, "Goodbye")
+        did, token = self.create_account("leaving")
+        self.post((did, token), "Goodbye")
         admin = basic_authorization("admin", PASSWORD)
-        # This deletes the account's folder, with its database.
-        self.request(f"{API}.admin.deleteAccount", {"did": account[0]}, headers=admin)
+        self.request(f"{API}.admin.deleteAccount", {"did": did}, headers=admin)
+        # The server has moved the account's folder, and deletes it only after ten minutes.
+        return [f"data/actors/deleted/{did}/store.sqlite"]
