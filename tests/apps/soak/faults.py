@@ -196,18 +196,21 @@ def full_disk(run, victim):
     path = victim.disk / "filler"
     with path.open("wb", buffering=0) as filler:
 
-        def paused():
+        def fill():
             try:
                 while True:
                     filler.write(bytes(2**20))
             except OSError as error:
                 if error.errno != errno.ENOSPC:
                     raise
+
+        def paused():
+            fill()
             return victim.status()["not_serving"]
 
         wait_for("the node to run out of space", paused)
         for _ in range(OUTAGE_SECONDS):
-            paused()
+            fill()
             time.sleep(1)
     path.unlink()
     logged = log.read_bytes()[log_start:]
