@@ -13,6 +13,7 @@ For a cluster, set DB_DIR, DB_LISTEN, DB_PEERS and DB_SECRET as in docs/guides/f
 would take the tenant from its login.
 """
 
+import asyncio
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -58,6 +59,7 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with aio.open(os.environ.get("DB_DIR", "data/tenants"), **cluster) as node:
         app.state.node = node
         app.state.is_migrated = False
+        app.state.migrating = asyncio.Lock()
         yield
 
 
@@ -67,9 +69,11 @@ app = FastAPI(lifespan=lifespan)
 async def migrated_node(request: Request) -> aio.AsyncNode:
     """Bring all tenants up to date with the migrations, at this worker's first request."""
     state = request.app.state
-    if not state.is_migrated:
-        await state.node.migrate_databases("tenants/*", MIGRATIONS)
-        state.is_migrated = True
+    # Without the lock, each of the first requests would check every tenant.
+    async with state.migrating:
+        if not state.is_migrated:
+            await state.node.migrate_databases("tenants/*", MIGRATIONS)
+            state.is_migrated = True
     return state.node
 
 
