@@ -95,8 +95,8 @@ from django.http import JsonResponse
 from django.urls import path
 
 app = get_wsgi_application()
-# With --preload, the workers inherit this connection.
-connection.ensure_connection()
+# With --preload, the workers inherit what this opens.
+connection.%s()
 
 from notes.models import Note
 import urls
@@ -108,14 +108,18 @@ urls.urlpatterns.append(path("notes", notes))
 """
 
 
-@pytest.mark.parametrize("preload", [[], ["--preload"]], ids=["plain", "preload"])
+@pytest.mark.parametrize(
+    ("method", "preload"),
+    [("start_node", []), ("start_node", ["--preload"]), ("ensure_connection", ["--preload"])],
+    ids=["plain", "preload", "preload-with-connection"],
+)
 def test_management_commands_run_beside_the_server(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, preload: list[str]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, method: str, preload: list[str]
 ) -> None:
     project = EXAMPLES / "django_notes"
     monkeypatch.setenv("NOTES_DATA", str(tmp_path / "data"))
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
-    (tmp_path / "app.py").write_text(DJANGO_APP)
+    (tmp_path / "app.py").write_text(DJANGO_APP % method)
     workers = set()
 
     def manage(*arguments: str) -> None:

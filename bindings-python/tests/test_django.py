@@ -278,6 +278,20 @@ def test_exclusive_refuses_a_directory_in_use(shop: Any, tmp_path: Path, method:
     assert printed == "CONFIG_IN_USE\n"
 
 
+def test_start_node_refuses_a_uri_whose_node_would_close(shop: Any) -> None:
+    printed = shop(
+        """
+        from django.core.exceptions import ImproperlyConfigured
+        connection.settings_dict["NAME"] = "file:data?mode=rwc"
+        try:
+            connection.start_node()
+        except ImproperlyConfigured as e:
+            print(e)
+        """
+    )
+    assert "set NAME to the path of the directory" in printed
+
+
 def test_a_test_database_belongs_to_no_cluster(shop: Any, free_port: Any) -> None:
     printed = shop(
         """

@@ -28,11 +28,18 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
         Call this in ``wsgi.py``. Unlike ``ensure_connection``, it runs no query, so it needs no
         majority after the node's first start. That matters because gunicorn stops all its workers
         if one fails to start. The node stays open until the process exits. This does nothing if
-        ``NAME`` is ``:memory:`` or a ``file:`` URI, whose node lasts as long as one connection.
+        ``NAME`` is ``:memory:``, because each connection then has a database of its own.
 
         Raises:
+            django.core.exceptions.ImproperlyConfigured: ``NAME`` is the ``file:`` URI of a
+                directory. Such a node closes with its connection, after each request.
             django.db.DatabaseError: The node cannot be opened. Its cause is a ``quorumlite.Error``.
         """
+        if self._has_file_uri():
+            raise ImproperlyConfigured(
+                "a node with a file: URI closes after each request, so it would not vote: "
+                "set NAME to the path of the directory"
+            )
         with self.wrap_database_errors:
             self._open_source(self.get_connection_params())
 
@@ -54,7 +61,12 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
         if isinstance(options.get("db"), (Database, AsyncDatabase)):
             return options.pop("db"), options
         # A private database in memory, or a file: URI, lasts only as long as its connection.
-        if name == ":memory:" or (name.startswith("file:") and not self.is_in_memory_db()):
+        if name == ":memory:" or self._has_file_uri():
             return name, options
         ours = {option: options.pop(option) for option in NODE_OPTIONS & options.keys()}
         return _nodes.opened(name, timeout=options.pop("node_timeout", None), **ours), options
+
+    def _has_file_uri(self) -> bool:
+        """Return whether ``NAME`` is the URI of a directory."""
+        name = os.fspath(self.settings_dict["NAME"])
+        return name.startswith("file:") and not self.is_in_memory_db()
