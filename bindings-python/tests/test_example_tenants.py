@@ -210,3 +210,19 @@ def test_tenants_survive_the_loss_of_the_leader(servers: list[Server], count: in
         # The lower bound shows that the samples have seen the load.
         assert DESCRIPTORS // 4 < server.peak <= DESCRIPTORS // 2
         assert "Traceback" not in server.log.read_text()
+
+
+@needs("fastapi")
+def test_a_server_that_starts_during_an_outage_serves_after_it(servers: list[Server]) -> None:
+    tenant = f"/tenants/{UUID(int=0)}"
+    first, second, _ = servers
+    until(lambda: first.send("PUT", tenant)[0] in (200, 201))
+    for server in servers:
+        server.kill()
+
+    first.start()
+    until(first.status)
+    assert first.send("GET", f"{tenant}/entries")[0] == 503
+
+    second.start()
+    until(lambda: first.send("GET", f"{tenant}/entries") == (200, []))
