@@ -23,6 +23,7 @@ MAYBE_APPLIED = {
     "PEER_TIMEOUT",
     COMMIT_UNKNOWN,
     "disconnected",
+    "aborted",
     "no response",
     KILLED,
 }

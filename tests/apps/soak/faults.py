@@ -28,6 +28,8 @@ from .resources import DATABASE
 # Longer than the timeouts of the node and of gunicorn, so that requests cannot wait for the end.
 OUTAGE_SECONDS = 35
 CONNECTION = ("refused", "disconnected")
+# gunicorn ends a worker whose request has taken 30 s, and that worker may be the node's owner.
+WORKER_TIMEOUT = (*CONNECTION, "aborted")
 # docs/reference/errors.md
 NO_MAJORITY = ("NO_LEADER", "NO_QUORUM", "TIMEOUT", "TIMEOUT_MAYBE_APPLIED", "PEER_TIMEOUT")
 # docs/guides/existing-applications.md: an instance that is being replaced cannot commit, and is
@@ -186,8 +188,8 @@ def full_disk(run, victim):
     run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])  # A driver's forms of those.
     run.allow([victim], "write", ["SQLITE_BUSY"])  # As during a partition.
     # A node that frees some space continues briefly. So one query of a request can succeed late and
-    # the next time out, and gunicorn kills that worker after 30 s. It may be the node's owner.
-    run.allow([victim], "", CONNECTION)
+    # the next time out.
+    run.allow([victim], "", WORKER_TIMEOUT)
     allow_conflicts(run, victim)  # A full leader hands over to another voter.
     run.allow([victim], "standby", REPLACED)
     run.allow([victim], "standby upload", ["ENOSPC"])  # The application's own write of a file.
@@ -220,8 +222,7 @@ def full_disk(run, victim):
 
 def hung_disk(run, victim):
     """Blocks all writes and syncs on the disk of one machine. The others must keep serving."""
-    # gunicorn kills a worker that has waited for 30 s, and that may be the node's owner.
-    run.allow([victim], "", [*CONNECTION, *NO_MAJORITY, "SQLITE_BUSY"])
+    run.allow([victim], "", [*WORKER_TIMEOUT, *NO_MAJORITY, "SQLITE_BUSY"])
     run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])
     allow_conflicts(run, victim)
     run.allow([victim], "standby", REPLACED)

@@ -52,7 +52,7 @@ def request(host, port, method, path, body=None, headers=()):
                 raise RequestError(part["code"], part["error"])
     # gunicorn sends this page if a worker that it aborts can still answer. The outcome is unknown.
     if isinstance(result, bytes) and b"<h1><p>Internal Server Error" in result:
-        raise RequestError("disconnected", "gunicorn has aborted the request")
+        raise RequestError("aborted", "gunicorn has aborted the request")
     if response.status != 200:
         code = response.getheader("X-Quorumlite-Code", f"status {response.status}")
         raise RequestError(code, result)
