@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 pub use self::holders::{Holder, IDLE_TIME, Usage, register, register_expiring};
 use crate::env;
-use crate::error::Result;
+use crate::error::{Error, ErrorCode, Result};
 use crate::host::disk::{Cause, too_many_files};
 use crate::host::per_process::PerProcess;
 use crate::host::{descriptors, fork};
@@ -137,7 +137,8 @@ fn lacks_descriptors<T>(opened: &io::Result<T>) -> bool {
 /// Waits until `count` more descriptors fit. The caller opens them, and then drops the result.
 ///
 /// # Errors
-/// `OUT_OF_RESOURCES` after `timeout`.
+/// After `timeout`: `OUT_OF_RESOURCES` if the descriptors do not fit, and `TIMEOUT` if they would
+/// but earlier reservations are still waiting.
 pub fn reserve(count: usize, timeout: Duration) -> Result<Reservation> {
     let deadline = env::now() + timeout.min(env::FOREVER);
     let state = STATE.get();
@@ -150,7 +151,20 @@ pub fn reserve(count: usize, timeout: Duration) -> Result<Reservation> {
     let reservation = fits.then(|| Reservation::new(state, count));
     waiters.retain(|waiter| *waiter != me);
     state.waiter_left.notify_all();
+    if has_timed_out && fits_beyond_budget(state.reserved.load(SeqCst) + count) {
+        return Err(queue_timeout());
+    }
     reservation.ok_or_else(|| too_many_files("too many databases have an open transaction"))
+}
+
+/// Closing a holder writes to its files, so the first waiter blocks all others if the disk hangs.
+fn queue_timeout() -> Error {
+    Error::new(
+        ErrorCode::Timeout,
+        "timed out while waiting for the files of other databases to be closed: retry, and if this \
+         persists, check whether the disk responds and whether the limit (ulimit -n) is too low",
+    )
+    .with_retryable(true)
 }
 
 /// Returns false if `count` descriptors do not fit beside the reserved ones by the `deadline`.
@@ -158,8 +172,7 @@ fn wait_for_room(count: usize, deadline: Instant) -> bool {
     let stalled_at = env::now() + STALL_TIME;
     loop {
         let needed = STATE.get().reserved.load(SeqCst) + count;
-        let may_exceed = || open_now() + needed <= room() + limit() / 4;
-        if make_room(needed) || (env::now() >= stalled_at && may_exceed()) {
+        if make_room(needed) || (env::now() >= stalled_at && fits_beyond_budget(needed)) {
             return true;
         }
         if env::now() >= deadline {
@@ -167,6 +180,11 @@ fn wait_for_room(count: usize, deadline: Instant) -> bool {
         }
         env::block_for(POLL_INTERVAL);
     }
+}
+
+/// Whether `count` more descriptors fit into what is allowed after [`STALL_TIME`].
+fn fits_beyond_budget(count: usize) -> bool {
+    open_now() + count <= room() + limit() / 4
 }
 
 fn open_now() -> usize {
@@ -189,5 +207,45 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.state.reserved.fetch_sub(self.count, SeqCst);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Barrier};
+
+    use super::*;
+
+    /// Meets the test when its close begins, and again before that ends.
+    struct OnHungDisk(Barrier);
+
+    impl Holder for OnHungDisk {
+        fn usage(&self) -> Usage {
+            Usage::IdleSince(env::now())
+        }
+
+        fn close_if_idle(&self) {
+            self.0.wait();
+            self.0.wait();
+        }
+    }
+
+    #[test]
+    fn a_disk_that_hangs_is_not_reported_as_a_lack_of_descriptors() {
+        let holder = Arc::new(OnHungDisk(Barrier::new(2)));
+        let weak = Arc::downgrade(&holder);
+        register(weak);
+        let first = std::thread::spawn(|| reserve(limit(), Duration::ZERO).err());
+        holder.0.wait();
+
+        let timeout = Duration::from_millis(10);
+        let small = reserve(1, timeout).err().unwrap();
+        let large = reserve(limit(), timeout).err().unwrap();
+        holder.0.wait();
+
+        assert_eq!((small.code(), small.retryable()), (ErrorCode::Timeout, true));
+        assert_eq!(large.code(), ErrorCode::OutOfResources);
+        assert_eq!(first.join().unwrap().unwrap().code(), ErrorCode::OutOfResources);
+        assert!(reserve(1, timeout).is_ok());
     }
 }
