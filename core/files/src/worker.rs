@@ -136,7 +136,7 @@ impl Worker {
         let new: Vec<_> = selection.folders.iter().filter(is_new).cloned().collect();
         self.sources.clear();
         let Some(first) = new.first().map(|folder| folder.path.display()) else {
-            self.replica.notices.set_failure(None);
+            self.stop_waiting();
             return Ok(Readiness::Ready);
         };
         let database = self.open(Consistency::Linearizable)?;
@@ -154,7 +154,7 @@ impl Worker {
         let reason = match choice {
             Choice::Source(source) if source == self.node_id => {
                 self.sources = new.into_iter().map(|folder| folder.key).collect();
-                self.replica.notices.set_failure(None);
+                self.stop_waiting();
                 return Ok(Readiness::Ready);
             }
             Choice::Source(source) => {
@@ -181,6 +181,12 @@ impl Worker {
     fn wait(&self, reason: String) -> Readiness {
         self.replica.notices.set_failure(Some(reason));
         Readiness::NeedsUser
+    }
+
+    /// Removes the notice of [`Worker::wait`]. A standby's fault shares its topic, and must stay.
+    fn stop_waiting(&self) {
+        let fault = self.fault.lock().clone();
+        self.replica.notices.set_failure(fault);
     }
 
     /// Takes one step as a standby.
