@@ -13,6 +13,8 @@ const MAX_LISTED: usize = 20;
 pub(crate) enum Topic {
     /// Replication as a whole fails or waits.
     Failure,
+    /// This standby cannot write the files, so it must not take over.
+    StandbyFault,
     /// A file is not replicated.
     Skipped,
     /// This machine excludes a file that the cluster has.
@@ -41,9 +43,22 @@ impl Notices {
 
     /// Sets or removes the only notice of [`Topic::Failure`].
     pub(crate) fn set_failure(&self, text: Option<String>) {
+        self.set_only(Topic::Failure, text);
+    }
+
+    /// Sets or removes the only notice of [`Topic::StandbyFault`].
+    pub(crate) fn set_standby_fault(&self, text: Option<String>) {
+        self.set_only(Topic::StandbyFault, text);
+    }
+
+    pub(crate) fn standby_fault(&self) -> Option<String> {
+        self.0.lock().get(&Topic::StandbyFault)?.values().next().cloned()
+    }
+
+    fn set_only(&self, topic: Topic, text: Option<String>) {
         match text {
-            Some(text) => self.set(Topic::Failure, Path::new(""), text),
-            None => self.retain(Topic::Failure, |_| false),
+            Some(text) => self.set(topic, Path::new(""), text),
+            None => self.retain(topic, |_| false),
         }
     }
 
@@ -69,5 +84,26 @@ impl Notices {
             }
         }
         (!lines.is_empty()).then(|| lines.join("\n"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_of_a_standby_and_a_failure_do_not_replace_each_other() {
+        let notices = Notices::default();
+        notices.set_standby_fault(Some("the disk is full".to_owned()));
+        notices.set_failure(Some("the folders differ".to_owned()));
+        assert_eq!(notices.text().unwrap(), "the folders differ\nthe disk is full");
+
+        notices.set_failure(None);
+        assert_eq!(notices.standby_fault().unwrap(), "the disk is full");
+
+        notices.set_failure(Some("the folders differ".to_owned()));
+        notices.set_standby_fault(None);
+        assert_eq!(notices.standby_fault(), None);
+        assert_eq!(notices.text().unwrap(), "the folders differ");
     }
 }

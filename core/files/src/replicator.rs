@@ -32,7 +32,6 @@ pub struct Replicator {
     selection: Arc<Selection>,
     requests: mpsc::Sender<Request>,
     shared: Arc<Shared>,
-    fault: Arc<Mutex<Option<String>>>,
 }
 
 /// What the node uses.
@@ -87,7 +86,6 @@ impl Replicator {
         // The node may have more places than this process has named.
         selection.places = mount.places().clone();
         let notices = Arc::<Notices>::default();
-        let fault = Arc::default();
         let worker = Worker {
             replica: Replica::open(owned.clone(), selection, notices.clone())?,
             claims: Claims::default(),
@@ -95,7 +93,6 @@ impl Replicator {
             options,
             node_id: status.node_id,
             is_standalone: status.address.is_none(),
-            fault: Arc::clone(&fault),
             sources: Vec::new(),
             choices: 0,
         };
@@ -105,7 +102,7 @@ impl Replicator {
             .map_err(threads::spawn_error)?;
         let shared = Arc::new(Shared { notices, instance: Mutex::default() });
         owned.set_replicator(shared.clone());
-        Ok(Replicator { node: node.clone(), owned, selection, requests, shared, fault })
+        Ok(Replicator { node: node.clone(), owned, selection, requests, shared })
     }
 
     /// Does this machine's part in choosing the source of new folders. The call must be repeated until
@@ -125,7 +122,7 @@ impl Replicator {
 
     /// Why this standby cannot write the files, if it cannot.
     pub fn fault(&self) -> Option<String> {
-        self.fault.lock().clone()
+        self.shared.notices.standby_fault()
     }
 
     /// Puts the files in place for the instance that has `fence`, unless it has done that already.

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use quorumlite::folders::Machines;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorCode, Result};
-use quorumlite_base::sync::Mutex;
 use quorumlite_pages::FILES_DATABASE;
 use quorumlite_vfs::{Mount, Options};
 use tokio::sync::oneshot;
@@ -51,8 +50,6 @@ pub(crate) struct Worker {
     pub(crate) node_id: String,
     /// A standalone node is never a standby, and accepts changes that were made while it was stopped.
     pub(crate) is_standalone: bool,
-    /// Why this machine cannot have the files in place.
-    pub(crate) fault: Arc<Mutex<Option<String>>>,
     /// The keys of the new folders for which this machine is the source.
     pub(crate) sources: Vec<String>,
     /// The [`Machines::choices`] that this machine's offers include.
@@ -136,7 +133,7 @@ impl Worker {
         let new: Vec<_> = selection.folders.iter().filter(is_new).cloned().collect();
         self.sources.clear();
         let Some(first) = new.first().map(|folder| folder.path.display()) else {
-            self.stop_waiting();
+            self.replica.notices.set_failure(None);
             return Ok(Readiness::Ready);
         };
         let database = self.open(Consistency::Linearizable)?;
@@ -154,7 +151,7 @@ impl Worker {
         let reason = match choice {
             Choice::Source(source) if source == self.node_id => {
                 self.sources = new.into_iter().map(|folder| folder.key).collect();
-                self.stop_waiting();
+                self.replica.notices.set_failure(None);
                 return Ok(Readiness::Ready);
             }
             Choice::Source(source) => {
@@ -183,12 +180,6 @@ impl Worker {
         Readiness::NeedsUser
     }
 
-    /// Removes the notice of [`Worker::wait`]. A standby's fault shares its topic, and must stay.
-    fn stop_waiting(&self) {
-        let fault = self.fault.lock().clone();
-        self.replica.notices.set_failure(fault);
-    }
-
     /// Takes one step as a standby.
     fn follow(&mut self, standby: &mut Standby) {
         let began = Instant::now();
@@ -208,14 +199,11 @@ impl Worker {
         };
         if let Err(error) = self.mirror(database, scans, Purpose::Standby, &|| Ok(())) {
             let fault = format!("this machine cannot take over: {}", error.message());
-            self.replica.notices.set_failure(Some(fault.clone()));
-            *self.fault.lock() = Some(fault);
+            self.replica.notices.set_standby_fault(Some(fault));
             *standby = Standby { next_poll: Instant::now() + RETRY_PAUSE, ..Standby::new() };
             return;
         }
-        if self.fault.lock().take().is_some() {
-            self.replica.notices.set_failure(None);
-        }
+        self.replica.notices.set_standby_fault(None);
         if scans {
             let files = self.replica.tree.len() as u32;
             standby.next_scan = Instant::now() + SCAN_INTERVAL + SCAN_INTERVAL_PER_FILE * files;
@@ -258,6 +246,7 @@ impl Worker {
                 return;
             }
         };
+        self.replica.notices.set_standby_fault(None);
         let options = Options { fence, ..self.options };
         let mut capture = Capture::new(&mut self.replica, events, &self.mount, options, roots);
         let begun = capture.start();
