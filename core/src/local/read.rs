@@ -77,7 +77,7 @@ impl LocalNode {
         // A follower may finish a large commit well after the leader has acknowledged it. At
         // `Acknowledged` that time counts only against a timeout that the caller gave.
         if level == Consistency::Acknowledged && options.timeout.is_none() {
-            core.replica.wait_while_applying(index, self.timeout(None)).await?
+            core.replica.catch_up(index, deadline).await?
         } else {
             core.replica.wait_applied(index, deadline).await?
         }

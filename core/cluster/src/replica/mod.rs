@@ -382,7 +382,7 @@ impl Replica {
 
     /// As [`Replica::wait_applied`], but times out only after `timeout` without anything to apply,
     /// or if the disk is full or hangs.
-    pub async fn wait_while_applying(&self, index: u64, timeout: Duration) -> Result<()> {
+    pub(crate) async fn wait_while_applying(&self, index: u64, timeout: Duration) -> Result<()> {
         let queued = self.consensus.apply.queued_index();
         loop {
             let database = self.consensus.system_database();
@@ -401,7 +401,7 @@ impl Replica {
 
     /// As [`Replica::wait_applied`], but the wait continues beyond `deadline` while this node is
     /// applying a large commit.
-    pub(crate) async fn catch_up(&self, index: u64, deadline: Instant) -> Result<()> {
+    pub async fn catch_up(&self, index: u64, deadline: Instant) -> Result<()> {
         self.wait_while_applying(index, deadline.saturating_duration_since(env::now())).await
     }
 
