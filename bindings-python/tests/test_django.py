@@ -278,18 +278,26 @@ def test_exclusive_refuses_a_directory_in_use(shop: Any, tmp_path: Path, method:
     assert printed == "CONFIG_IN_USE\n"
 
 
-def test_start_node_refuses_a_uri_whose_node_would_close(shop: Any) -> None:
+def test_the_node_of_a_uri_stays_open_and_the_parameters_apply(shop: Any) -> None:
     printed = shop(
         """
-        from django.core.exceptions import ImproperlyConfigured
-        connection.settings_dict["NAME"] = "file:data?mode=rwc"
+        import quorumlite
+        from django.db import OperationalError
+        quorumlite.open("other", exclusive=True).close()
+        connection.settings_dict["NAME"] = "file:other?mode=ro"
+        connection.start_node()
         try:
-            connection.start_node()
-        except ImproperlyConfigured as e:
+            connection.cursor().execute("CREATE TABLE t(a)")
+        except OperationalError as e:
             print(e)
+        connection.close()
+        try:
+            quorumlite.open("other", exclusive=True, timeout=5)
+        except quorumlite.Error as e:
+            print(e.code)
         """
     )
-    assert "set NAME to the path of the directory" in printed
+    assert printed == "attempt to write a readonly database\nCONFIG_IN_USE\n"
 
 
 def test_a_test_database_belongs_to_no_cluster(shop: Any, free_port: Any) -> None:

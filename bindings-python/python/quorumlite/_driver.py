@@ -53,7 +53,7 @@ def connect(
                 options = _add_url_options(database, options)
                 database = str(options.pop("dir"))
             elif arguments["uri"] and database.startswith("file:"):
-                database, query = _split_uri(database)
+                database, query = split_uri(database)
         consistency = options.pop("consistency", None)
         _apply_mode(arguments, options)
         share = _share(database, options)
@@ -102,7 +102,7 @@ def _unwrap(connection: Any) -> Any:
     return connection
 
 
-def _split_uri(uri: str) -> tuple[str, str]:
+def split_uri(uri: str) -> tuple[str, str]:
     """Return the directory of a ``file:`` URI, and its parameters for SQLite."""
     if uri.startswith("file::memory:") or "mode=memory" in uri:
         return uri, ""

@@ -9,7 +9,7 @@ from django.utils.asyncio import async_unsafe  # type: ignore[import-untyped]
 
 from .. import dbapi2
 from .._async.database import AsyncDatabase
-from .._driver import NODE_OPTIONS, Source
+from .._driver import NODE_OPTIONS, Source, split_uri
 from .._sync.database import Database
 from . import _nodes
 from .client import DatabaseClient
@@ -31,15 +31,8 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
         ``NAME`` is ``:memory:``, because each connection then has a database of its own.
 
         Raises:
-            django.core.exceptions.ImproperlyConfigured: ``NAME`` is the ``file:`` URI of a
-                directory. Such a node closes with its connection, after each request.
             django.db.DatabaseError: The node cannot be opened. Its cause is a ``quorumlite.Error``.
         """
-        if self._has_file_uri():
-            raise ImproperlyConfigured(
-                "a node with a file: URI closes after each request, so it would not vote: "
-                "set NAME to the path of the directory"
-            )
         with self.wrap_database_errors:
             self._open_source(self.get_connection_params())
 
@@ -60,13 +53,15 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
         name = os.fspath(options.pop("database"))
         if isinstance(options.get("db"), (Database, AsyncDatabase)):
             return options.pop("db"), options
-        # A private database in memory, or a file: URI, lasts only as long as its connection.
-        if name == ":memory:" or self._has_file_uri():
+        # A private database in memory lasts only as long as its connection.
+        if name == ":memory:":
             return name, options
-        ours = {option: options.pop(option) for option in NODE_OPTIONS & options.keys()}
-        return _nodes.opened(name, timeout=options.pop("node_timeout", None), **ours), options
-
-    def _has_file_uri(self) -> bool:
-        """Return whether ``NAME`` is the URI of a directory."""
-        name = os.fspath(self.settings_dict["NAME"])
-        return name.startswith("file:") and not self.is_in_memory_db()
+        ours = {option: options[option] for option in NODE_OPTIONS & options.keys()}
+        timeout = options.get("node_timeout")
+        if name.startswith("file:") and not self.is_in_memory_db():
+            directory, _ = split_uri(name)
+            _nodes.opened(directory, timeout=timeout, **ours)
+            # The connection needs the parameters of the URI. It shares the directory's node.
+            return name, options
+        others = {key: options[key] for key in options.keys() - ours.keys() - {"node_timeout"}}
+        return _nodes.opened(name, timeout=timeout, **ours), others
