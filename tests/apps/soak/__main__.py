@@ -116,8 +116,11 @@ class Run:
         self.load.fill_standby_cache()
         self.load.fill_connection_caches()
         samples = []
-        for _ in range(SAMPLES):
+        for number in range(SAMPLES):
             time.sleep(self.seconds / 3 / SAMPLES)
+            # Each quarter that `checks.trends` compares begins without large uploads in the cache.
+            if number in (SAMPLES // 4, SAMPLES - SAMPLES // 4):
+                self.load.fill_standby_cache()
             samples.append(self.sample())
         trends = sorted(trend for trend in checks.trends(samples).items() if any(trend[1]))
         for subject, group in itertools.groupby(trends, lambda trend: trend[0][0]):

@@ -308,15 +308,24 @@ def system_database(path, requests):
         yield f"{path} uses {used:,} bytes, with {len(keys)} idempotency keys"
 
 
+def level(key, values):
+    """Summarizes the values of one measurement, so that a leak raises the result."""
+    subject, measurement = key
+    # A large upload has its own mapping while it is in the log's cache. The small commits that it
+    # has displaced leave free space in the heap, which glibc keeps. So memory rises for that time.
+    has_large_commits = measurement == "memory MiB" and subject.split()[1:2] == ["run"]
+    return min(values) if has_large_commits else median(values)
+
+
 def trends(samples):
-    """For each measurement, its median in the second and in the last quarter of the samples."""
+    """For each measurement, its level in the second and in the last quarter of the samples."""
     series = defaultdict(list)
     for sample in samples:
         for key, value in sample.items():
             series[key].append(value)
     quarter = len(samples) // 4
     return {
-        key: (median(values[quarter : 2 * quarter]), median(values[-quarter:]))
+        key: (level(key, values[quarter : 2 * quarter]), level(key, values[-quarter:]))
         for key, values in series.items()
         if len(values) == len(samples)
     }

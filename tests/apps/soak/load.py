@@ -164,7 +164,7 @@ class Load:
             list(pool.map(read_all, self.deployment.machines))
 
     def fill_standby_cache(self):
-        """Fills the 8 MiB of its log's cache, which would otherwise grow for 20 minutes."""
+        """Fills the 8 MiB of its log's cache with small commits, which displace large uploads."""
         for machine in self.deployment.machines * 200:
             self.standby_write(machine, note_bytes=40_000)
 

@@ -289,6 +289,16 @@ def test_a_leak_beside_a_full_cache():
     assert list(checks.flat([{key: size} for size in (200, 200, 205, 210)]))
 
 
+def test_a_leak_beside_large_uploads():
+    def passes(subject, last_quarter):
+        sizes = [23] * 9 + last_quarter
+        return not list(checks.flat([{(subject, "memory MiB"): size} for size in sizes]))
+
+    assert passes("n1 run 7", [23, 28, 26])
+    assert not passes("n1 run 7", [26, 31, 29])
+    assert not passes("n1 under run 8", [23, 28, 26])
+
+
 def test_a_change_that_does_not_continue_the_row():
     first, second, third = ({"id": 1, "balance": n, "note": ""} for n in (1, 2, 3))
     for before, violations in (first, 0), (second, 1), (None, 1):
