@@ -278,12 +278,14 @@ def test_exclusive_refuses_a_directory_in_use(shop: Any, tmp_path: Path, method:
     assert printed == "CONFIG_IN_USE\n"
 
 
-def test_the_node_of_a_uri_stays_open_and_the_parameters_apply(shop: Any) -> None:
+@pytest.mark.parametrize("options", ["{}", '{"exclusive": True}', '{"socket": False}'])
+def test_the_node_of_a_uri_stays_open_and_the_parameters_apply(shop: Any, options: str) -> None:
     printed = shop(
         """
-        import quorumlite
+        import quorumlite, subprocess, sys
         from django.db import OperationalError
-        quorumlite.open("other", exclusive=True).close()
+        with quorumlite.open("other") as node:
+            node.execute("CREATE TABLE existing(a)")
         connection.settings_dict["NAME"] = "file:other?mode=ro"
         connection.start_node()
         try:
@@ -291,13 +293,13 @@ def test_the_node_of_a_uri_stays_open_and_the_parameters_apply(shop: Any) -> Non
         except OperationalError as e:
             print(e)
         connection.close()
-        try:
-            quorumlite.open("other", exclusive=True, timeout=5)
-        except quorumlite.Error as e:
-            print(e.code)
-        """
+        take_over = "import quorumlite; quorumlite.open('other', exclusive=True, timeout=1)"
+        print(subprocess.run([sys.executable, "-c", take_over], capture_output=True).stderr)
+        """,
+        options,
     )
-    assert printed == "attempt to write a readonly database\nCONFIG_IN_USE\n"
+    assert "attempt to write a readonly database" in printed
+    assert "is in use by another process" in printed
 
 
 def test_a_test_database_belongs_to_no_cluster(shop: Any, free_port: Any) -> None:

@@ -5,7 +5,7 @@ import os
 import sqlite3
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 from urllib.parse import unquote, urlsplit
 
 from . import _quorumlite
@@ -21,6 +21,13 @@ NODE_OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout", "c
 """The options that ``connect`` passes to ``open`` under the same name."""
 
 _has_vfs = False
+
+
+class OpenedUri(NamedTuple):
+    """A ``file:`` URI whose node is already open."""
+
+    node: Database
+    query: str
 
 
 class _Share:
@@ -42,12 +49,14 @@ class _Share:
 
 
 def connect(
-    database: Source, arguments: dict[str, Any], options: dict[str, Any]
+    database: Source | OpenedUri, arguments: dict[str, Any], options: dict[str, Any]
 ) -> sqlite3.Connection:
     """Implement ``dbapi2.connect``. ``arguments`` are for ``sqlite3``, and ``options`` are ours."""
     query = ""
     try:
-        if not isinstance(database, (Database, AsyncDatabase)):
+        if isinstance(database, OpenedUri):
+            database, query = database
+        elif not isinstance(database, (Database, AsyncDatabase)):
             database = os.fsdecode(database) or ":memory:"
             if database.startswith("quorumlite:"):
                 options = _add_url_options(database, options)

@@ -9,7 +9,7 @@ from django.utils.asyncio import async_unsafe  # type: ignore[import-untyped]
 
 from .. import dbapi2
 from .._async.database import AsyncDatabase
-from .._driver import NODE_OPTIONS, Source, split_uri
+from .._driver import NODE_OPTIONS, OpenedUri, split_uri
 from .._sync.database import Database
 from . import _nodes
 from .client import DatabaseClient
@@ -44,7 +44,7 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
         # Django adds its functions and settings to the result of `sqlite3.connect`.
         return super().get_new_connection({"database": "", "factory": lambda *_, **__: connection})
 
-    def _open_source(self, conn_params: dict[str, Any]) -> tuple[Source, dict[str, Any]]:
+    def _open_source(self, conn_params: dict[str, Any]) -> tuple[Any, dict[str, Any]]:
         """Return the arguments of `dbapi2.connect`. Opens the node if it outlives a connection."""
         if "database" in self.settings_dict["OPTIONS"]:
             # Django would use it in place of NAME, and so open a new, empty directory.
@@ -54,14 +54,9 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
         if isinstance(options.get("db"), (Database, AsyncDatabase)):
             return options.pop("db"), options
         # A private database in memory lasts only as long as its connection.
-        if name == ":memory:":
+        if name in (":memory:", "file::memory:"):
             return name, options
-        ours = {option: options[option] for option in NODE_OPTIONS & options.keys()}
-        timeout = options.get("node_timeout")
-        if name.startswith("file:") and not self.is_in_memory_db():
-            directory, _ = split_uri(name)
-            _nodes.opened(directory, timeout=timeout, **ours)
-            # The connection needs the parameters of the URI. It shares the directory's node.
-            return name, options
-        others = {key: options[key] for key in options.keys() - ours.keys() - {"node_timeout"}}
-        return _nodes.opened(name, timeout=timeout, **ours), others
+        directory, query = split_uri(name) if name.startswith("file:") else (name, "")
+        ours = {option: options.pop(option) for option in NODE_OPTIONS & options.keys()}
+        node = _nodes.opened(directory, timeout=options.pop("node_timeout", None), **ours)
+        return OpenedUri(node, query), options
