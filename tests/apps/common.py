@@ -1,6 +1,7 @@
 """What the application scenarios, the soak test and the deployment test share."""
 
 import contextlib
+import itertools
 import os
 import signal
 import socket
@@ -9,6 +10,10 @@ import urllib.request
 
 # Proxies in the environment cannot reach this machine's loopback address.
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+# docs/testing.md, "Ports"
+PORTS = range(11_000, 12_000)
+# The start varies between processes, in case another checkout is being tested too.
+_port_numbers = itertools.count(os.getpid() * 61)
 
 
 class CheckError(Exception):
@@ -45,9 +50,15 @@ def content(path):
     return {name: (len(rows), sum(rows)) for name, rows in hashes.items()}
 
 
+def is_free(port):
+    with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+        return True
+    return False
+
+
 def free_addresses(count):
-    with contextlib.ExitStack() as stack:
-        servers = [
-            stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)
-        ]
-        return [f"127.0.0.1:{server.getsockname()[1]}" for server in servers]
+    """Uses ports below the ephemeral range, so no outgoing connection takes a stopped server's."""
+    candidates = (PORTS[next(_port_numbers) % len(PORTS)] for _ in PORTS)
+    ports = list(itertools.islice(filter(is_free, candidates), count))
+    check(len(ports) == count, f"too few ports from {PORTS.start} to {PORTS.stop - 1} are free")
+    return [f"127.0.0.1:{port}" for port in ports]
