@@ -130,7 +130,7 @@ test("an aborted open releases the directory and port", GUARDED, async (t) => {
   const opening = open(dir, {
     listen,
     join: [nobody],
-    secret: "s",
+    secret: "a secret for tests",
     timeoutMs: HOUR,
     signal: controller.signal,
   });
@@ -138,7 +138,7 @@ test("an aborted open releases the directory and port", GUARDED, async (t) => {
   controller.abort();
   await assert.rejects(opening, { name: "AbortError" });
   // Reopening waits until the first attempt is cancelled.
-  const node = await open(dir, { listen, secret: "s", timeoutMs: 30_000 });
+  const node = await open(dir, { listen, secret: "a secret for tests", timeoutMs: 30_000 });
   await node.close();
 });
 

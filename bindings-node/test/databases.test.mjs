@@ -14,7 +14,7 @@ test("databases are created, migrated, named in tokens and dropped", async (t) =
   const migrations = mkdtempSync(join(tmpdir(), "migrations-"));
   const node = await open(join(migrations, ".node"), {
     listen: "127.0.0.1:0",
-    secret: "of the test",
+    secret: "a secret for tests",
   });
   t.after(() => node.close().then(() => rmSync(migrations, { recursive: true })));
   writeFileSync(join(migrations, "1_t.sql"), "CREATE TABLE t(a)");

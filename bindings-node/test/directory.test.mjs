@@ -51,7 +51,7 @@ test("damage is reported with advice", async (t) => {
 test("a lost quorum is recovered", async (t) => {
   const base = directory(t);
   const [a, b] = await freeAddresses(2);
-  const options = { secret: "conformance", timeoutMs: 30_000 };
+  const options = { secret: "a secret for tests", timeoutMs: 30_000 };
   const first = await open(join(base, "n1"), { nodeId: "n1", listen: a, ...options });
   const second = await open(join(base, "n2"), { nodeId: "n2", listen: b, join: [a], ...options });
   await second.execute("CREATE TABLE t(x)");

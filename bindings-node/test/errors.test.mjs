@@ -96,9 +96,12 @@ test("errors without a majority: Unavailable or Timeout, with retryable set", as
 test("joining an unreachable cluster times out and can be retried", async (t) => {
   const dir = join(directory(t), "n");
   const [listen, nobody] = await freeAddresses(2);
-  const error = await open(dir, { listen, join: [nobody], secret: "s", startTimeoutMs: 500 }).catch(
-    (e) => e,
-  );
+  const error = await open(dir, {
+    listen,
+    join: [nobody],
+    secret: "a secret for tests",
+    startTimeoutMs: 500,
+  }).catch((e) => e);
   assert.ok(error instanceof QuorumliteError, String(error));
   assert.ok(["Unavailable", "Timeout"].includes(error.kind), error.kind);
 });

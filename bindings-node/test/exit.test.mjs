@@ -7,7 +7,7 @@ import { HOUR, directory, freeAddresses, program } from "./support.mjs";
 const OPEN = `
   import { open } from "quorumlite";
   const [dir, listen] = process.argv.slice(1);
-  const node = await open(dir, listen ? { listen, secret: "s" } : {});
+  const node = await open(dir, listen ? { listen, secret: "a secret for tests" } : {});
   await node.execute("CREATE TABLE IF NOT EXISTS t(a)");
   await node.execute("INSERT INTO t VALUES (1)");
 `;
@@ -16,7 +16,7 @@ async function ends(t, rest, expected, listen) {
   const dir = join(directory(t), "n");
   const result = await program(OPEN + rest, listen ? [dir, listen] : [dir]);
   assert.deepEqual([result.status, result.signal], [expected, null], result.stderr);
-  const node = await open(dir, listen ? { listen, secret: "s" } : {});
+  const node = await open(dir, listen ? { listen, secret: "a secret for tests" } : {});
   const [{ n }] = await node.query("SELECT count(*) AS n FROM t");
   await node.close();
   return { ...result, rows: n };
@@ -58,7 +58,7 @@ test("exit while a node opens", async (t) => {
      import { setTimeout as sleep } from "node:timers/promises";
      import { open } from "quorumlite";
      const [dir, listen, nobody] = process.argv.slice(1);
-     open(dir, { listen, join: [nobody], secret: "s", timeoutMs: ${HOUR} });
+     open(dir, { listen, join: [nobody], secret: "a secret for tests", timeoutMs: ${HOUR} });
      while (!existsSync(dir + "/quorumlite.lock")) await sleep(5);
      process.exit(0);`,
     [join(directory(t), "n"), listen, nobody],

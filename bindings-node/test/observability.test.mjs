@@ -49,9 +49,18 @@ test("log records reach the callback", async (t) => {
   startLogging("warning", (record) => records.push(record));
   const dir = directory(t);
   const [one, two] = await freeAddresses(2);
-  const node = await open(join(dir, "1"), { nodeId: "one", listen: one, secret: "right" });
+  const node = await open(join(dir, "1"), {
+    nodeId: "one",
+    listen: one,
+    secret: "the right test secret",
+  });
   t.after(() => node.close());
-  const unauthenticated = { listen: two, join: [one], secret: "wrong", timeoutMs: 30_000 };
+  const unauthenticated = {
+    listen: two,
+    join: [one],
+    secret: "the wrong test secret",
+    timeoutMs: 30_000,
+  };
   await assert.rejects(open(join(dir, "2"), unauthenticated));
   const refused = () => records.find((r) => r.message.startsWith("refused a peer"));
   await until("the refusal is logged", refused);

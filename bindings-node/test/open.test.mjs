@@ -138,7 +138,7 @@ test("unknown and wrong options are errors, and nothing is opened", async (t) =>
     [{ listen: "0.0.0.0:0", advertise: "a:1" }, "QuorumliteError", /secret/, "CONFIG_INVALID"],
     [{ ca: "a" }, "QuorumliteError", /set together/, "CONFIG_INVALID"],
     [
-      { secret: "s", ca: "a", cert: "b", key: "c" },
+      { secret: "a secret for tests", ca: "a", cert: "b", key: "c" },
       "QuorumliteError",
       /cannot be combined/,
       "CONFIG_INVALID",
@@ -197,7 +197,7 @@ test("nodes with the same peers form one cluster", async (t) => {
   const peers = await freeAddresses(3);
   const nodes = await Promise.all(
     peers.map((listen, i) =>
-      open(join(dir, `${i}`), { listen, peers, secret: "s", timeoutMs: 60_000 }),
+      open(join(dir, `${i}`), { listen, peers, secret: "a secret for tests", timeoutMs: 60_000 }),
     ),
   );
   t.after(() => Promise.all(nodes.map((node) => node.close())));

@@ -109,13 +109,13 @@ test("open after the directory was removed", async (t) => {
 test("a child process keeps neither port nor directory", async (t) => {
   const [listen] = await freeAddresses(1);
   const dir = join(directory(t), "n");
-  const node = await open(dir, { listen, secret: "s" });
+  const node = await open(dir, { listen, secret: "a secret for tests" });
   await node.execute("CREATE TABLE t(a)");
   const child = spawn(process.execPath, ["-e", "setInterval(() => {}, 1000)"], { stdio: "ignore" });
   t.after(() => child.kill("SIGKILL"));
   await once(child, "spawn");
   await node.close();
-  const again = await open(dir, { listen, secret: "s" });
+  const again = await open(dir, { listen, secret: "a secret for tests" });
   await again.execute("INSERT INTO t VALUES (1)");
   await again.close();
   assert.equal(child.exitCode, null);
@@ -123,7 +123,7 @@ test("a child process keeps neither port nor directory", async (t) => {
 
 test("a wildcard address cannot be advertised", async (t) => {
   for (const advertise of ["0.0.0.0:7001", "[::]:7001"]) {
-    const options = { listen: "127.0.0.1:7001", advertise, secret: "s" };
+    const options = { listen: "127.0.0.1:7001", advertise, secret: "a secret for tests" };
     await assert.rejects(open(join(directory(t), "n"), options), { code: "CONFIG_INVALID" });
   }
 });

@@ -57,7 +57,10 @@ for (const [name, { ours, real, readOnly }] of Object.entries(DRIVERS)) {
   describe(name, () => {
     test("an option of the node among those of the driver creates nothing", (t) => {
       const dir = join(directory(t), "data");
-      for (const misplaced of [{ database: "ann" }, { listen: "127.0.0.1:0", secret: "s" }]) {
+      for (const misplaced of [
+        { database: "ann" },
+        { listen: "127.0.0.1:0", secret: "a secret for tests" },
+      ]) {
         const message = new RegExp(`{ node: { ${Object.keys(misplaced).join(", ")} } }`);
         assert.throws(() => connect(dir, misplaced), { name: "TypeError", message });
       }

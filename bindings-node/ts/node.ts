@@ -48,7 +48,7 @@ import type {
  *
  * // Each member has its own `listen` address, and the same `peers` and `secret`.
  * const peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"];
- * const member = await open("data/n1", { listen: peers[0], peers, secret: "a long secret" });
+ * const member = await open("data/n1", { listen: peers[0], peers, secret: process.env.DB_SECRET });
  * ```
  */
 export async function open(dir: string | URL, options?: OpenOptions): Promise<Node> {

@@ -90,7 +90,12 @@ def test_concurrent_calls(tmp_path: Path) -> None:
 def test_the_loop_runs_while_a_call_waits(tmp_path: Path, free_port: Callable[[], int]) -> None:
     async def join(name: str, timeout: float) -> None:
         here, nobody = (f"127.0.0.1:{free_port()}" for _ in range(2))
-        options = {"listen": here, "join": [nobody], "secret": "s", "start_timeout": timeout}
+        options = {
+            "listen": here,
+            "join": [nobody],
+            "secret": "a secret for tests",
+            "start_timeout": timeout,
+        }
         await aio.open(tmp_path / name, **options)
 
     async def main() -> None:
@@ -157,10 +162,12 @@ def test_cancelled_open_stops_joining(tmp_path: Path, free_port: Callable[[], in
 
     async def main() -> None:
         here, nobody = (f"127.0.0.1:{free_port()}" for _ in range(2))
-        joining = aio.open(tmp_path / "n", listen=here, join=[nobody], secret="s", timeout=3600)
+        joining = aio.open(
+            tmp_path / "n", listen=here, join=[nobody], secret="a secret for tests", timeout=3600
+        )
         with pytest.raises(asyncio.TimeoutError):
             await asyncio.wait_for(joining, 0.3)
-        alone = aio.open(tmp_path / "n", listen=here, secret="s")
+        alone = aio.open(tmp_path / "n", listen=here, secret="a secret for tests")
         await (await asyncio.wait_for(alone, HANG)).close()
 
     asyncio.run(main())

@@ -111,7 +111,9 @@ def test_a_url_and_an_option_must_agree(tmp_path: Path) -> None:
 
 
 def test_a_node_does_not_show_the_secret_of_its_url(tmp_path: Path) -> None:
-    with quorumlite.open(f"quorumlite:{tmp_path}?listen=127.0.0.1:0&secret=hidden") as node:
+    with quorumlite.open(
+        f"quorumlite:{tmp_path}?listen=127.0.0.1:0&secret=hidden-from-all-logs"
+    ) as node:
         assert node.status().address is not None
         assert "hidden" not in repr(node)
 

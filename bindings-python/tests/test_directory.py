@@ -51,9 +51,15 @@ def test_open_and_missing_directories_are_rejected(tmp_path):
 
 def test_a_lost_quorum_is_recovered(tmp_path, free_port):
     addresses = [f"127.0.0.1:{free_port()}" for _ in range(2)]
-    first = quorumlite.open(tmp_path / "n1", node_id="n1", listen=addresses[0], secret="s3")
+    first = quorumlite.open(
+        tmp_path / "n1", node_id="n1", listen=addresses[0], secret="a secret for tests"
+    )
     second = quorumlite.open(
-        tmp_path / "n2", node_id="n2", listen=addresses[1], join=[addresses[0]], secret="s3"
+        tmp_path / "n2",
+        node_id="n2",
+        listen=addresses[1],
+        join=[addresses[0]],
+        secret="a secret for tests",
     )
     second.execute("CREATE TABLE t(x)")
     second.execute("INSERT INTO t VALUES (1)")
@@ -65,7 +71,7 @@ def test_a_lost_quorum_is_recovered(tmp_path, free_port):
     recovery = quorumlite.recover_lost_quorum(tmp_path / "n2")
     assert (recovery.node_id, recovery.removed) == ("n2", ["n1"])
     assert recovery.cluster_id != old
-    with quorumlite.open(tmp_path / "n2", listen=addresses[1], secret="s3") as node:
+    with quorumlite.open(tmp_path / "n2", listen=addresses[1], secret="a secret for tests") as node:
         node.execute("INSERT INTO t VALUES (2)")
         assert [tuple(r) for r in node.query("SELECT x FROM t ORDER BY x")] == [(1,), (2,)]
         assert [m.node_id for m in node.status().members] == ["n2"]

@@ -37,7 +37,7 @@ class Site:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.port = find_free_port()
-        self.variables = {"QUORUMLITE_SECRET": "correct horse"}
+        self.variables = {"QUORUMLITE_SECRET": "a secret for tests"}
         # A command that starts the nodes, for example with another name server.
         self.launcher: list[str] = []
         self.processes: dict[str, subprocess.Popen[bytes]] = {}

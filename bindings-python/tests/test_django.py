@@ -242,7 +242,9 @@ def test_a_worker_starts_without_a_majority_and_then_votes(
     shop: Any, tmp_path: Path, free_port: Any, has_other_worker: bool
 ) -> None:
     peers = [f"127.0.0.1:{free_port()}" for _ in range(2)]
-    ours, theirs = ({"listen": peer, "peers": peers, "secret": "s"} for peer in peers)
+    ours, theirs = (
+        {"listen": peer, "peers": peers, "secret": "a secret for tests"} for peer in peers
+    )
     with ThreadPoolExecutor() as pool:
         opening = pool.submit(quorumlite.open, tmp_path / "other", **theirs)
         with quorumlite.open(tmp_path / "data", **ours) as first, opening.result() as second:
@@ -322,7 +324,7 @@ def test_a_test_database_belongs_to_no_cluster(shop: Any, free_port: Any) -> Non
         connection.creation.destroy_test_db("data", verbosity=0)
         print(connection.settings_dict["OPTIONS"]["node_id"], len(_nodes._open))
         """,
-        f'{{"node_id": "n1", "listen": "127.0.0.1:{free_port()}", "secret": "s"}}',
+        f'{{"node_id": "n1", "listen": "127.0.0.1:{free_port()}", "secret": "a secret for tests"}}',
     )
     assert printed.split() == ["False", "1", "ann", "ann", "n1", "0"]
 

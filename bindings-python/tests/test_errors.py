@@ -24,7 +24,11 @@ BAD_OPTIONS: list[tuple[dict[str, Any], type[Exception], str]] = [
     ({"listen": "127.0.0.1:99999"}, quorumlite.ConfigError, "host:port"),
     ({"listen": "127.0.0.1:7001\ud800"}, ValueError, "listen: .*surrogate"),
     ({"listen": "192.0.2.1:7001"}, quorumlite.ConfigError, "secret="),
-    ({"listen": "0.0.0.0:7001", "secret": "s"}, quorumlite.ConfigError, "advertise"),
+    (
+        {"listen": "0.0.0.0:7001", "secret": "a secret for tests"},
+        quorumlite.ConfigError,
+        "advertise",
+    ),
     ({"advertise": "127.0.0.1:7001"}, quorumlite.ConfigError, "listen"),
     ({"join": "127.0.0.1:7001"}, TypeError, "join must be a list of strings, not str"),
     ({"join": [7001]}, TypeError, "each item in join must be str, not int"),
@@ -33,8 +37,8 @@ BAD_OPTIONS: list[tuple[dict[str, Any], type[Exception], str]] = [
     ({"join": ["nowhere"], "listen": "127.0.0.1:0"}, quorumlite.ConfigError, "host:port"),
     ({"secret": b"bytes"}, TypeError, "secret must be str, not bytes"),
     ({"secret": ""}, quorumlite.ConfigError, "long random string"),
-    ({"secret": "x"}, quorumlite.ConfigError, "listen"),
-    ({"secret": "x", "ca": "ca.pem"}, quorumlite.ConfigError, "one or the other"),
+    ({"secret": "a secret for tests"}, quorumlite.ConfigError, "listen"),
+    ({"secret": "a secret for tests", "ca": "ca.pem"}, quorumlite.ConfigError, "one or the other"),
     ({"ca": "ca.pem", "cert": "cert.pem"}, quorumlite.ConfigError, "set all three"),
     ({"key": 5}, TypeError, "key must be a path"),
     ({"insecure": "no"}, TypeError, "insecure must be True or False, not str"),
@@ -351,7 +355,7 @@ def test_timeout_names_its_seconds_or_cause(tmp_path: Path, free_port: Callable[
             tmp_path / "n",
             listen=f"127.0.0.1:{free_port()}",
             join=[f"127.0.0.1:{free_port()}"],
-            secret="correct horse",
+            secret="a secret for tests",
             timeout=0.5,
         )
     assert e.value.kind in ("Timeout", "Unavailable")

@@ -177,7 +177,7 @@ def test_exit_is_bounded(run_python: RunPython, free_port: Callable[[], int]) ->
         import os, sys, threading, time, quorumlite
 
         def join():
-            quorumlite.open("n", listen="127.0.0.1:" + sys.argv[1], secret="s",
+            quorumlite.open("n", listen="127.0.0.1:" + sys.argv[1], secret="a secret for tests",
                             join=["127.0.0.1:" + sys.argv[2]], timeout=3600)
 
         threading.Thread(target=join, daemon=True).start()
@@ -195,7 +195,7 @@ def test_ctrl_c_interrupts_open(tmp_path: Path, free_port: Callable[[], int]) ->
     script = """
         import signal, sys, quorumlite
         signal.signal(signal.SIGINT, signal.default_int_handler)  # it may be ignored
-        here = {"listen": "127.0.0.1:" + sys.argv[1], "secret": "s"}
+        here = {"listen": "127.0.0.1:" + sys.argv[1], "secret": "a secret for tests"}
         try:
             print("waiting", flush=True)
             quorumlite.open("n", join=["127.0.0.1:" + sys.argv[2]], timeout=3600, **here)

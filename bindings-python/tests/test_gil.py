@@ -24,11 +24,18 @@ def test_others_run_while_a_call_waits(tmp_path: Path, free_port: Callable[[], i
 
     with ThreadPoolExecutor(1) as thread:
         joining = thread.submit(
-            quorumlite.open, tmp_path / "n", listen=here, join=[first], secret="s", timeout=HANG
+            quorumlite.open,
+            tmp_path / "n",
+            listen=here,
+            join=[first],
+            secret="a secret for tests",
+            timeout=HANG,
         )
         until(lambda: joining.done() or listens())
         with (
-            quorumlite.open(tmp_path / "first", listen=first, secret="s") as first_node,
+            quorumlite.open(
+                tmp_path / "first", listen=first, secret="a secret for tests"
+            ) as first_node,
             joining.result() as joined,
         ):
             assert joined.status().cluster_id == first_node.status().cluster_id

@@ -53,12 +53,20 @@ def test_events_end_with_their_node(node: quorumlite.Node) -> None:
 def test_a_cancelled_wait_loses_no_event(tmp_path: Path, free_port: Callable[[], int]) -> None:
     async def main() -> None:
         first, second = (f"127.0.0.1:{free_port()}" for _ in range(2))
-        async with await aio.open(tmp_path / "a", node_id="a", listen=first, secret="s") as a:
+        async with await aio.open(
+            tmp_path / "a", node_id="a", listen=first, secret="a secret for tests"
+        ) as a:
             events = a.events()
             assert (await anext(events)).kind == "leader_changed"
             with pytest.raises(asyncio.TimeoutError):
                 await asyncio.wait_for(anext(events), 0.05)
-            joining = aio.open(tmp_path / "b", node_id="b", listen=second, join=[first], secret="s")
+            joining = aio.open(
+                tmp_path / "b",
+                node_id="b",
+                listen=second,
+                join=[first],
+                secret="a secret for tests",
+            )
             async with await joining:
                 event = await asyncio.wait_for(anext(events), HANG)
                 assert (event.kind, event.node_id) == ("member_joined", "b")
@@ -83,9 +91,10 @@ LOG = """
     address, other = sys.argv[1:]
 
     def refuse(name):
-        with quorumlite.open(name, node_id=name, listen=address, secret="right"):
+        with quorumlite.open(name, node_id=name, listen=address, secret="the right test secret"):
             try:
-                quorumlite.open(name + "2", listen=other, join=[address], secret="wrong")
+                secret = "the wrong test secret"
+                quorumlite.open(name + "2", listen=other, join=[address], secret=secret)
             except quorumlite.Error:
                 pass
             # The record is logged after the peer gets its response, and handled on another thread.

@@ -97,14 +97,16 @@ def test_status_and_members(node: quorumlite.Node) -> None:
 
 def test_status_reports_refused_peers(tmp_path: Path, free_port: Callable[[], int]) -> None:
     address = f"127.0.0.1:{free_port()}"
-    with quorumlite.open(tmp_path / "a", node_id="a", listen=address, secret="right") as a:
+    with quorumlite.open(
+        tmp_path / "a", node_id="a", listen=address, secret="the right test secret"
+    ) as a:
         with pytest.raises(quorumlite.ForbiddenError, match="secret") as refused:
             quorumlite.open(
                 tmp_path / "b",
                 node_id="b",
                 listen=f"127.0.0.1:{free_port()}",
                 join=[address],
-                secret="wrong",
+                secret="the wrong test secret",
             )
         assert refused.value.code == "FORBIDDEN_CREDENTIALS"
         # The refusal is recorded after the peer gets its response.
@@ -118,7 +120,7 @@ def test_status_shows_the_last_report_of_each_peer(
     tmp_path: Path, free_port: Callable[[], int]
 ) -> None:
     first = f"127.0.0.1:{free_port()}"
-    options = {"secret": "correct horse"}
+    options = {"secret": "a secret for tests"}
     with (
         quorumlite.open(tmp_path / "a", node_id="a", listen=first, **options) as a,
         quorumlite.open(
@@ -140,7 +142,9 @@ def test_nodes_with_the_same_peers_form_one_cluster(
 
     def start(listen: str) -> quorumlite.Node:
         where = tmp_path / listen.rpartition(":")[2]
-        return quorumlite.open(where, listen=listen, peers=peers, secret="s", timeout=60)
+        return quorumlite.open(
+            where, listen=listen, peers=peers, secret="a secret for tests", timeout=60
+        )
 
     with ThreadPoolExecutor(3) as pool:
         nodes = list(pool.map(start, peers))
@@ -157,7 +161,7 @@ def test_a_node_finds_a_member_that_announces_itself(
 ) -> None:
     def start(name: str, join: list[str]) -> quorumlite.Node:
         listen = f"127.0.0.1:{free_port()}"
-        secret = f"of {os.getpid()}"
+        secret = f"of the test process {os.getpid()}"
         return quorumlite.open(
             tmp_path / name, listen=listen, join=join, secret=secret, announce=True, timeout=30
         )
@@ -174,7 +178,12 @@ def test_members_are_demoted_promoted_and_leave(
     def start(name: str, join: list[str]) -> quorumlite.Node:
         listen = first if not join else f"127.0.0.1:{free_port()}"
         return quorumlite.open(
-            tmp_path / name, node_id=name, listen=listen, join=join, secret="s", timeout=30
+            tmp_path / name,
+            node_id=name,
+            listen=listen,
+            join=join,
+            secret="a secret for tests",
+            timeout=30,
         )
 
     with start("a", []) as a, start("b", [first]) as b, start("c", [first]) as c:

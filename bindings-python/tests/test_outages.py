@@ -22,9 +22,13 @@ def survivor(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The directory of the only node that runs, in a cluster with two voters."""
     root = tmp_path_factory.mktemp("outage")
     here, there = (f"127.0.0.1:{find_free_port()}" for _ in range(2))
-    with quorumlite.open(root / "n1", listen=here, secret="s", timeout=HANG) as node:
+    with quorumlite.open(
+        root / "n1", listen=here, secret="a secret for tests", timeout=HANG
+    ) as node:
         node.execute("CREATE TABLE t(v)")
-        with quorumlite.open(root / "n2", node_id="n2", listen=there, join=[here], secret="s"):
+        with quorumlite.open(
+            root / "n2", node_id="n2", listen=there, join=[here], secret="a secret for tests"
+        ):
             node.promote("n2")
         until(lambda: node.status().leader_id is None)
         yield root / "n1"

@@ -220,7 +220,8 @@ def test_a_child_keeps_neither_port_nor_directory(
         run_python(
             """
             import os, signal, subprocess, sys, time, quorumlite
-            where = {"listen": f"127.0.0.1:{sys.argv[1]}", "secret": "s", "timeout": 20}
+            secret = "a secret for tests"
+            where = {"listen": f"127.0.0.1:{sys.argv[1]}", "secret": secret, "timeout": 20}
 
             def sleep():
                 os.closerange(0, 3)  # nobody waits for what it might say
@@ -299,7 +300,10 @@ def test_a_wildcard_address_cannot_be_advertised(tmp_path: Path) -> None:
     for advertise in ("0.0.0.0:7001", "[::]:7001"):
         with pytest.raises(quorumlite.ConfigError) as e:
             quorumlite.open(
-                tmp_path / "n", listen="127.0.0.1:7001", advertise=advertise, secret="s"
+                tmp_path / "n",
+                listen="127.0.0.1:7001",
+                advertise=advertise,
+                secret="a secret for tests",
             )
         assert e.value.code == "CONFIG_INVALID"
 

@@ -78,7 +78,7 @@ def test_an_open_connection_stops_reading(fleet: Fleet, tokens: dict[str, str]) 
 def test_a_directory_that_never_joined_keeps_its_database(tmp_path: Path) -> None:
     with closing(sqlite3.connect(tmp_path / "main.db")) as connection:
         connection.execute("CREATE TABLE only_copy(a)")
-    options = {"listen": "127.0.0.1:0", "join": ["127.0.0.1:1"], "secret": "of the tests"}
+    options = {"listen": "127.0.0.1:0", "join": ["127.0.0.1:1"], "secret": "a secret for tests"}
     with pytest.raises(quorumlite.Error):
         quorumlite.open(tmp_path, start_timeout=0.1, timeout=0.1, **options)
     quorumlite.sign_out(tmp_path)

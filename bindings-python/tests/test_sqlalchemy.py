@@ -134,7 +134,7 @@ def test_engines_share_an_in_memory_database_by_name() -> None:
 
 
 def test_an_engine_shares_a_member_that_this_process_has_open(tmp_path: Path) -> None:
-    with quorumlite.open(tmp_path, listen="127.0.0.1:0", secret="a secret") as node:
+    with quorumlite.open(tmp_path, listen="127.0.0.1:0", secret="a secret for tests") as node:
         engine = sqlalchemy.create_engine(f"sqlite+quorumlite:///{tmp_path}")
         with engine.begin() as connection:
             connection.exec_driver_sql("CREATE TABLE t(a)")

@@ -138,7 +138,8 @@ def test_peers_that_die_send_no_sigpipe(
             peer = '''if True:
                 import sys, quorumlite
                 me, first = sys.argv[1:]
-                quorumlite.open(f"./{me}", listen=me, join=[first], secret="s", role="learner")
+                secret = "a secret for tests"
+                quorumlite.open(f"./{me}", listen=me, join=[first], secret=secret, role="learner")
                 print("joined", flush=True)
                 sys.stdin.read()
             '''
@@ -147,7 +148,7 @@ def test_peers_that_die_send_no_sigpipe(
                 while not stop.is_set():
                     node.execute("INSERT INTO t VALUES (zeroblob(20000))")
 
-            with quorumlite.open("n", listen=first, secret="s") as node:
+            with quorumlite.open("n", listen=first, secret="a secret for tests") as node:
                 node.execute("CREATE TABLE t(a)")
                 stop = threading.Event()
                 threads = [threading.Thread(target=write) for _ in range(4)]

@@ -193,7 +193,7 @@ def test_invalid_arguments(member: Node, node: Node, tmp_path: Path) -> None:
     for wrong in [
         {"token": token[:-3]},
         {"token": ""},
-        {"secret": "s"},
+        {"secret": "a secret for tests"},
         {"listen": "127.0.0.1:0"},
         {"role": "voter"},
     ]:

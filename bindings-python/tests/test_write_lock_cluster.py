@@ -18,7 +18,7 @@ HOLDER = """
 import sys
 from quorumlite import dbapi2
 folder, listen, join = sys.argv[1:]
-connection = dbapi2.connect(folder, listen=listen, join=[join], secret="s")
+connection = dbapi2.connect(folder, listen=listen, join=[join], secret="a secret for tests")
 connection.execute("UPDATE counter SET n = n + 100")
 print("holding", flush=True)
 input()
@@ -45,7 +45,11 @@ def start(tmp_path: Path, addresses: list[str]) -> Iterator[Start]:
             nodes = []
             for i, address in enumerate(addresses[:count]):
                 node = quorumlite.open(
-                    tmp_path / f"n{i}", listen=address, join=addresses[:i], secret="s", timeout=HANG
+                    tmp_path / f"n{i}",
+                    listen=address,
+                    join=addresses[:i],
+                    secret="a secret for tests",
+                    timeout=HANG,
                 )
                 nodes.append(stack.enter_context(node))
             nodes[0].execute("CREATE TABLE counter AS SELECT 0 AS n")

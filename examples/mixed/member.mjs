@@ -30,7 +30,7 @@ async function answer(node, verb, argument) {
   throw new TypeError(verb);
 }
 
-const node = await open(dir, { nodeId, listen, join, secret: "mixed", timeoutMs: 60_000 });
+const node = await open(dir, { nodeId, listen, join, timeoutMs: 60_000 });
 console.log("ok ready");
 for await (const line of createInterface({ input: process.stdin })) {
   const [verb, argument] = line.split(" ");

@@ -28,9 +28,7 @@ def answer(node: quorumlite.Node, verb: str, argument: str) -> str:
     raise ValueError(verb)
 
 
-with quorumlite.open(
-    directory, node_id=node_id, listen=listen, join=join, secret="mixed", timeout=60
-) as node:
+with quorumlite.open(directory, node_id=node_id, listen=listen, join=join, timeout=60) as node:
     print("ok ready", flush=True)
     for line in sys.stdin:
         verb, _, argument = line.strip().partition(" ")

@@ -13,7 +13,7 @@ import { QuorumliteError, open, sql } from "quorumlite";
 const i = Number(process.argv[2]);
 const {
   PEERS = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003",
-  SECRET = "correct horse",
+  SECRET,
   DATA = "data",
   PORT = 3000 + i,
 } = process.env;

@@ -35,7 +35,7 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         Path("data") / f"n{number}",
         listen=PEERS[number - 1],
         peers=PEERS,
-        secret=os.environ.get("SECRET", "change me"),
+        secret=os.environ.get("SECRET"),
     ) as node:
         await node.execute(
             """CREATE TABLE IF NOT EXISTS note(

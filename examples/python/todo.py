@@ -122,7 +122,7 @@ def main(number: int) -> None:
         node_id=f"n{number}",
         listen=PEERS[number - 1],
         peers=PEERS,
-        secret=os.environ.get("SECRET", "change me"),
+        secret=os.environ.get("SECRET"),
     ) as node:
         node.migrate_databases("users/*", MIGRATIONS)
         Handler.node = node

@@ -55,7 +55,7 @@ def main() -> None:
         Path("jobs") / worker,
         listen=PEERS[given.number - 1],
         peers=PEERS,
-        secret=os.environ.get("SECRET", "change me"),
+        secret=os.environ.get("SECRET"),
     ) as node:
         node.execute(
             """CREATE TABLE IF NOT EXISTS job(

@@ -38,7 +38,9 @@ def note(key):
 def measure(folder, writes):
     """Return the seconds of each phase. This uses only calls that version 0.3.0 has too."""
     keys = [random.randbytes(16).hex() for _ in range(ROWS + writes)]
-    with quorumlite.open(folder / "server", listen="127.0.0.1:0", secret="benchmark") as server:
+    with quorumlite.open(
+        folder / "server", listen="127.0.0.1:0", secret="only for this benchmark"
+    ) as server:
         server.execute("CREATE TABLE note(id TEXT PRIMARY KEY, text TEXT)")
         server.execute_batch([(INSERT, note(key)) for key in keys[:ROWS]])
         options = {

@@ -19,7 +19,10 @@ class Mine extends Database {}
 is<boolean>(new Mine().open);
 
 {
-  using db = new DatabaseSync("data/n1", { readOnly: true, node: { secret: "s" } });
+  using db = new DatabaseSync("data/n1", {
+    readOnly: true,
+    node: { secret: "a secret for tests" },
+  });
   is<sqlite.DatabaseSync>(db);
   await backup(db, "copy.db");
 }

@@ -37,7 +37,7 @@ def open(dir: Path, **options: Unpack[Options]) -> Node:
 
         >>> peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"]
         >>> member = quorumlite.open(
-        ...     "data/n1", listen=peers[0], peers=peers, secret="a long secret"
+        ...     "data/n1", listen=peers[0], peers=peers, secret=os.environ["DB_SECRET"]
         ... )  # doctest: +SKIP
     """
     _exit.prepare()

@@ -55,7 +55,8 @@ pub fn replicate(database: impl AsRef<Path>) -> Result<Node> {
 ///
 /// ```no_run
 /// let peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"];
-/// quorumlite::replicate_with(["app.db"], |config| config.listen(peers[0]).peers(peers).secret("a long secret"))?;
+/// let secret = std::env::var("DB_SECRET").unwrap_or_default();
+/// quorumlite::replicate_with(["app.db"], |config| config.listen(peers[0]).peers(peers).secret(secret))?;
 /// # Ok::<_, quorumlite::Error>(())
 /// ```
 ///

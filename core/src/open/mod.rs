@@ -50,7 +50,8 @@ impl Node {
     ///
     /// // Each member has its own `listen` address, and the same `peers` and `secret`.
     /// let peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"];
-    /// let config = Config::new("data/n1").listen(peers[0]).peers(peers).secret("a long secret");
+    /// let secret = std::env::var("DB_SECRET").unwrap_or_default();
+    /// let config = Config::new("data/n1").listen(peers[0]).peers(peers).secret(secret);
     /// let member = Node::open(config).await?;
     /// # Ok(()) }
     /// ```

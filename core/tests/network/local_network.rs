@@ -12,7 +12,7 @@ use crate::support::{equal_content, free_address};
 const LOCAL: &str = "_quorumlite._tcp.local";
 
 fn config(dir: &Path, id: &str, secret: &str) -> Config {
-    let secret = format!("{secret} of {}", std::process::id());
+    let secret = format!("{secret} of the test process {}", std::process::id());
     let config = Config::new(dir.join(id)).node_id(id).listen(free_address());
     config.secret(secret).announce(true).timeout(Duration::from_secs(30))
 }

@@ -61,13 +61,13 @@ async fn a_wrong_secret_is_refused_and_reported_on_both_sides() {
     let dir = tempfile::tempdir().unwrap();
     let join = [cluster.addresses[1].as_str()];
     let config = member(dir.path(), "n4", &free_address(), &join);
-    let e = refused(config.clone().secret("battery staple"), "FORBIDDEN_CREDENTIALS").await;
+    let e = refused(config.clone().secret("another test secret"), "FORBIDDEN_CREDENTIALS").await;
     assert!(e.message().contains(join[0]), "{e}");
     assert!(e.message().contains("give every node of the cluster the same secret"), "{e}");
     let reported = last_refusal(&cluster.nodes[1], "another secret").await;
     assert!(reported.starts_with("127.0.0.1:"), "{reported}");
     for text in [e.message(), &reported, &format!("{config:?}")] {
-        assert!(!text.contains("battery") && !text.contains(SECRET), "{text}");
+        assert!(!text.contains("another test") && !text.contains(SECRET), "{text}");
     }
     assert_progress(&cluster.nodes).await;
 
@@ -85,7 +85,7 @@ async fn a_member_that_comes_back_with_a_wrong_secret_is_refused() {
     let cluster = Cluster::start().await;
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
     cluster.nodes[2].close().await.unwrap();
-    let e = refused(cluster.config(2).secret("battery staple"), "FORBIDDEN_CREDENTIALS").await;
+    let e = refused(cluster.config(2).secret("another test secret"), "FORBIDDEN_CREDENTIALS").await;
     assert!(e.message().contains("give every node of the cluster the same secret"), "{e}");
     for member in &cluster.nodes[..2] {
         last_refusal(member, "another secret").await;
@@ -364,12 +364,12 @@ async fn every_invalid_option_is_refused_with_advice() {
         (base().max_log_bytes(1_048_575), "CONFIG_INVALID", "at least 1048576"),
         (base().secret(""), "CONFIG_INVALID", "long random string"),
         (node().secret(""), "CONFIG_INVALID", "long random string"),
-        (node().secret("s").accepted_secrets([""]), "CONFIG_INVALID", "long random string"),
+        (node().secret("a secret for tests").accepted_secrets([""]), "CONFIG_INVALID", "long random string"),
         (base().accepted_secrets(["s"]), "CONFIG_INVALID", "requires secret"),
         // Options of a cluster without a port.
         (base().advertise("127.0.0.1:1"), "CONFIG_INVALID", "advertise requires listen; add listen="),
         (base().join(["127.0.0.1:1"]), "CONFIG_INVALID", "join requires listen; add listen="),
-        (base().secret("s"), "CONFIG_INVALID", "secret or certificates requires listen"),
+        (base().secret("a secret for tests"), "CONFIG_INVALID", "secret or certificates requires listen"),
         (base().certificates(own.ca(), &cert, &key), "CONFIG_INVALID", "add listen="),
         (base().insecure(true), "CONFIG_INVALID", "insecure requires listen"),
         (base().role(Role::Learner), "CONFIG_INVALID", "role=\"learner\" requires listen"),
@@ -386,8 +386,8 @@ async fn every_invalid_option_is_refused_with_advice() {
         (node().advertise("n1"), "CONFIG_INVALID", "advertise=\"n1\" is not a valid address"),
         (node().join(["127.0.0.1:7002", "n2"]), "CONFIG_INVALID", "join=\"n2\" is not a valid address"),
         (node().join(["127.0.0.1:0"]), "CONFIG_INVALID", "join=\"127.0.0.1:0\" is not a valid address"),
-        (base().listen("0.0.0.0:7001").secret("s"), "CONFIG_INVALID", "add advertise=\"host:port\""),
-        (base().listen("[::]:7001").secret("s"), "CONFIG_INVALID", "add advertise=\"host:port\""),
+        (base().listen("0.0.0.0:7001").secret("a secret for tests"), "CONFIG_INVALID", "add advertise=\"host:port\""),
+        (base().listen("[::]:7001").secret("a secret for tests"), "CONFIG_INVALID", "add advertise=\"host:port\""),
         (node().advertise("0.0.0.0:7001"), "CONFIG_INVALID", "is a wildcard address"),
         (node().advertise("0:7001"), "CONFIG_INVALID", "is a wildcard address"),
         (node().advertise("[::ffff:0.0.0.0]:7001"), "CONFIG_INVALID", "is a wildcard address"),
@@ -433,8 +433,9 @@ async fn every_invalid_option_is_refused_with_advice() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "timed: waits for real timeouts or measures time"]
 async fn the_secret_is_rotated_by_rolling_restarts() {
+    const NEW: &str = "the new test secret";
     let mut cluster = Cluster::start().await;
-    for (secret, accepted) in [(SECRET, Some("new")), ("new", Some(SECRET)), ("new", None)] {
+    for (secret, accepted) in [(SECRET, Some(NEW)), (NEW, Some(SECRET)), (NEW, None)] {
         for i in 0..3 {
             let config = cluster.config(i).accepted_secrets(accepted).secret(secret);
             assert!(!format!("{config:?}").contains(SECRET));

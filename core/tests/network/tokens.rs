@@ -64,9 +64,11 @@ async fn rotate(dir: &std::path::Path, secure: impl Fn(Config, Stage) -> Config)
 async fn a_device_follows_a_rotation_of_the_secret() {
     let dir = tempfile::tempdir().unwrap();
     let secure = |config: Config, stage| match stage {
-        Stage::Old => config.secret("old"),
-        Stage::Both => config.secret("new").accepted_secrets(["old"]),
-        Stage::New => config.secret("new"),
+        Stage::Old => config.secret("the old test secret"),
+        Stage::Both => {
+            config.secret("the new test secret").accepted_secrets(["the old test secret"])
+        }
+        Stage::New => config.secret("the new test secret"),
     };
     rotate(dir.path(), secure).await.close().await.unwrap();
 }

@@ -9,7 +9,6 @@ void main(String[] arguments) throws InterruptedException {
             .nodeId("n" + number)
             .listen(peers.get(number - 1))
             .peers(peers)
-            .secret("correct horse")
             .build();
     try (AsyncNode node = AsyncNode.open(config).join()) {
         node.execute("CREATE TABLE IF NOT EXISTS log(who TEXT)").join();

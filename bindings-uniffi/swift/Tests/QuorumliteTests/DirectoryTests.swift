@@ -12,7 +12,8 @@ final class DirectoryTests: NodeTestCase {
                 try await open(
                     Config(
                         directory: "\(dir)/n\(i + 1)", nodeId: "n\(i + 1)", listen: listen,
-                        join: i == 0 ? [] : [addresses[0]], secret: "of the tests", timeout: 30)))
+                        join: i == 0 ? [] : [addresses[0]], secret: "a secret for tests",
+                        timeout: 30)))
         }
         try await nodes[0].execute("CREATE TABLE t(a)")
         try await nodes[0].execute("INSERT INTO t VALUES (7)")
@@ -30,7 +31,8 @@ final class DirectoryTests: NodeTestCase {
         XCTAssertNotEqual(recovery.clusterId, report.clusterId)
         let node = try await open(
             Config(
-                directory: "\(dir)/n1", listen: try freeAddresses(1)[0], secret: "of the tests",
+                directory: "\(dir)/n1", listen: try freeAddresses(1)[0],
+                secret: "a secret for tests",
                 timeout: 30))
         let rows = try await node.query("SELECT a FROM t", consistency: .linearizable)
         XCTAssertEqual(rows.values, [[7]])

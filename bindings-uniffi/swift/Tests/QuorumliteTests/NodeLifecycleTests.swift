@@ -8,7 +8,7 @@ import XCTest
 
 final class NodeLifecycleTests: NodeTestCase {
     private func replica() async throws -> Node {
-        let (address, secret) = (try freeAddresses(1)[0], "of the tests")
+        let (address, secret) = (try freeAddresses(1)[0], "a secret for tests")
         let server = try await open(Config(directory: directory(), listen: address, secret: secret))
         try await server.execute("CREATE TABLE t(x)")
         return try await open(

@@ -26,13 +26,14 @@ final class ObservabilityTests: NodeTestCase {
         let dir = try directory()
         _ = try await open(
             Config(
-                directory: dir + "/1", nodeId: "one", listen: addresses[0], secret: "right",
+                directory: dir + "/1", nodeId: "one", listen: addresses[0],
+                secret: "the right test secret",
                 timeout: 30))
         do {
             _ = try await open(
                 Config(
                     directory: dir + "/2", listen: addresses[1], join: [addresses[0]],
-                    secret: "wrong", timeout: 30))
+                    secret: "the wrong test secret", timeout: 30))
             XCTFail("it has another secret")
         } catch is QuorumliteError {}
         let refused = await records.first { $0.message.hasPrefix("refused a peer") }

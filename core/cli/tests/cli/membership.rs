@@ -113,7 +113,7 @@ fn a_load_from_a_new_directory_that_joins_needs_replace() {
     assert_eq!(ask(&all.dir("n1"), "SELECT count(*) FROM t"), "1\n");
 
     let mut replace = on("load --json --replace", &all.dir("new"), &arguments);
-    replace.env("QUORUMLITE_SECRET", "correct horse");
+    replace.env("QUORUMLITE_SECRET", "a secret for tests");
     json(replace);
     assert_eq!(ask(&all.dir("n1"), "SELECT count(*) FROM t"), "0\n");
 }

@@ -16,7 +16,7 @@ use super::{Lines, TEST_TIMEOUT, ask, end, outcome, quorumlite, run};
 fn member(command: &str, dir: &Path, options: &str) -> Command {
     let mut command = quorumlite(command);
     command.arg(dir).args(["--timeout", "60"]).args(options.split(' '));
-    command.env("QUORUMLITE_SECRET", "correct horse");
+    command.env("QUORUMLITE_SECRET", "a secret for tests");
     command
 }
 

@@ -106,7 +106,7 @@ async fn an_offline_replica_does_not_wait_for_the_write_lock() {
 async fn wrong_options_are_refused() {
     let site = Site::start(|config| config).await;
     let code = async |config| Node::open(config).await.unwrap_err().code().as_str().to_owned();
-    assert_eq!(code(site.replica().secret("another")).await, "FORBIDDEN_CREDENTIALS");
+    assert_eq!(code(site.replica().secret("another test secret")).await, "FORBIDDEN_CREDENTIALS");
     let nowhere = replica(site.dir.path(), &free_address()).timeout(Duration::from_millis(200));
     assert_eq!(code(nowhere).await, "JOIN_FAILED");
     let plain = Config::new(site.replica().dir()).role(Role::Learner).join(["192.0.2.1:7001"]);

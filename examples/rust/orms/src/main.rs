@@ -24,12 +24,11 @@ mod entity {
 }
 
 const ADDRESS: &str = "127.0.0.1:7011";
-const SECRET: &str = "the secret of this example";
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // The only line that the application needs. Under `quorumlite run`, it is `replicate("app.db")`.
-    quorumlite::replicate_with(["app.db"], |config| config.listen(ADDRESS).secret(SECRET))?;
+    quorumlite::replicate_with(["app.db"], |config| config.listen(ADDRESS))?;
 
     let pool = sqlx::SqlitePool::connect("sqlite://app.db?mode=rwc").await?;
     sqlx::query("CREATE TABLE visit(id INTEGER PRIMARY KEY, library TEXT NOT NULL)").execute(&pool).await?;
@@ -44,7 +43,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     rusqlite::Connection::open("app.db")?.execute("INSERT INTO visit(library) VALUES ('rusqlite')", ())?;
 
-    let replica = Node::open(Config::new("replica").listen("127.0.0.1:7012").join([ADDRESS]).secret(SECRET)).await?;
+    let replica = Node::open(Config::new("replica").listen("127.0.0.1:7012").join([ADDRESS])).await?;
     let latest = ReadOptions { consistency: Some(Consistency::Linearizable), ..Default::default() };
     let rows = replica.query_with("SELECT * FROM visit".into(), latest).await?;
     for visit in rows.deserialize::<entity::Model>()? {

@@ -19,7 +19,7 @@ class TodoServer : AutoCloseable {
         node.issueToken("phone", Rights.WRITE, databases = listOf("users/ann"))
     }
 
-    fun start() = runBlocking { Quorumlite.open(Config("$folder/server", listen = address, secret = "of the tests")) }
+    fun start() = runBlocking { Quorumlite.open(Config("$folder/server", listen = address, secret = "a secret for tests")) }
 
     override fun close() {
         node.close()

@@ -30,7 +30,7 @@ object Member {
     fun main(args: Array<String>) = runBlocking {
         val (dir, id, listen) = args
         val config =
-            Config(dir, id, listen, join = args.drop(3), secret = "mixed", timeout = 60.seconds)
+            Config(dir, id, listen, join = args.drop(3), timeout = 60.seconds)
         Quorumlite.open(config).use { node ->
             println("ok ready")
             for (line in generateSequence(::readlnOrNull)) {

@@ -12,7 +12,7 @@ final class TodoStoreTests: XCTestCase {
 
     private func startServer() async throws {
         server = try await Quorumlite.open(
-            Config(directory: "\(folder)/server", listen: address, secret: "of the tests"))
+            Config(directory: "\(folder)/server", listen: address, secret: "a secret for tests"))
     }
 
     private func openStore() async throws {

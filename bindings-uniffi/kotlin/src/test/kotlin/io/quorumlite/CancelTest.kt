@@ -130,7 +130,7 @@ internal class CancelTest {
                 dir.resolve("n").toString(),
                 listen = listen,
                 join = listOf(unreachable),
-                secret = "s",
+                secret = "a secret for tests",
                 timeout = HOUR,
             )
         assertNull(withTimeoutOrNull(200.milliseconds) { Quorumlite.open(config) })

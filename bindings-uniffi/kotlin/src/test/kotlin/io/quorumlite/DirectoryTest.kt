@@ -37,7 +37,7 @@ internal class DirectoryTest {
         assertEquals(listOf("n2", "n3"), recovery.removed.sorted())
         assertEquals(report.nodeId, recovery.nodeId)
         val (listen) = freeAddresses(1)
-        val config = Config(path, listen = listen, secret = "conformance", timeout = 30.seconds)
+        val config = Config(path, listen = listen, secret = "a secret for tests", timeout = 30.seconds)
         Quorumlite.open(config).use { node ->
             assertEquals(7L, node.query("SELECT a FROM t", consistency = Consistency.LINEARIZABLE)[0].long(0))
             assertEquals(recovery.clusterId, node.status().clusterId)

@@ -19,7 +19,8 @@ internal class ExitTest {
     private fun rows(listen: String? = null): Long {
         var count = 0L
         test {
-            val node = Quorumlite.open(Config(dir.resolve("n")).copy(listen = listen, secret = listen))
+            val secret = listen?.let { "a secret for tests" }
+            val node = Quorumlite.open(Config(dir.resolve("n")).copy(listen = listen, secret = secret))
             count = node.query("SELECT count(*) FROM t")[0].long(0)
             node.shutdown()
         }

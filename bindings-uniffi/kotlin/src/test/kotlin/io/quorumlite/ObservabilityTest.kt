@@ -39,8 +39,8 @@ internal class ObservabilityTest {
         val records = LinkedBlockingQueue<LogRecord>()
         Quorumlite.startLogging(LogLevel.WARNING) { records.add(it) }
         val (one, two) = freeAddresses(2)
-        val node = Quorumlite.open(Config(dir.resolve("1")).copy(nodeId = "one", listen = one, secret = "right"))
-        val unauthenticated = Config(dir.resolve("2")).copy(listen = two, join = listOf(one), secret = "wrong")
+        val node = Quorumlite.open(Config(dir.resolve("1")).copy(nodeId = "one", listen = one, secret = "the right test secret"))
+        val unauthenticated = Config(dir.resolve("2")).copy(listen = two, join = listOf(one), secret = "the wrong test secret")
         assertThrows<QuorumliteException> { Quorumlite.open(unauthenticated.copy(timeout = 30.seconds)) }
         val refused =
             generateSequence { records.poll(30, TimeUnit.SECONDS) }.first { it.message.startsWith("refused a peer") }

@@ -95,7 +95,7 @@ internal class ProcessTest {
     @Test
     fun `a wildcard address cannot be advertised`() = test {
         for (advertise in listOf("0.0.0.0:7001", "[::]:7001")) {
-            val config = Config(dir.resolve("n")).copy(listen = "127.0.0.1:7001", advertise = advertise, secret = "s")
+            val config = Config(dir.resolve("n")).copy(listen = "127.0.0.1:7001", advertise = advertise, secret = "a secret for tests")
             assertEquals("CONFIG_INVALID", thrown<QuorumliteException.Config> { Quorumlite.open(config) }.code)
         }
     }

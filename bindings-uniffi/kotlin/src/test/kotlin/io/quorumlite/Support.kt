@@ -87,7 +87,7 @@ internal fun member(dir: Path, id: String, listen: String, first: String): Confi
         nodeId = id,
         listen = listen,
         join = if (listen == first) emptyList() else listOf(first),
-        secret = "conformance",
+        secret = "a secret for tests",
         timeout = 30.seconds,
     )
 

@@ -211,7 +211,7 @@ class DriverTest {
         try (var free = new ServerSocket(0)) {
             address = "127.0.0.1:" + free.getLocalPort();
         }
-        String member = "jdbc:quorumlite:" + folder + "/%1$s?node_id=%1$s&exclusive=true&secret=hidden-text&timeout=4&listen=%2$s";
+        String member = "jdbc:quorumlite:" + folder + "/%1$s?node_id=%1$s&exclusive=true&secret=hidden-text-of-a-test&timeout=4&listen=%2$s";
         try (Connection leader = DriverManager.getConnection(member.formatted("n1", address))) {
             assertFalse(leader.getMetaData().getURL().contains("hidden"));
             run(leader, "CREATE TABLE t(a)");

@@ -320,7 +320,7 @@ public class AsyncNode(private val node: Node) : AsyncDatabase(node), AutoClosea
          * ```java
          * // Each member has its own `listen` address, and the same `peers` and `secret`.
          * List<String> peers = List.of("10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001");
-         * Config config = new ConfigBuilder("data/n1").listen(peers.get(0)).peers(peers).secret("a long secret").build();
+         * Config config = new ConfigBuilder("data/n1").listen(peers.get(0)).peers(peers).secret(secret).build();
          * AsyncNode member = AsyncNode.open(config).join();
          * ```
          */
