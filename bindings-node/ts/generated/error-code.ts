@@ -179,6 +179,11 @@ export const ErrorCode = {
   /** The call has met one of the limits on concurrent work. Nothing was applied. */
   BUSY_LIMIT: "BUSY_LIMIT",
   /**
+   * The changes of the write do not fit into the feed that the message names. Nothing was
+   * applied.
+   */
+  BUSY_FEED_FULL: "BUSY_FEED_FULL",
+  /**
    * A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s), or a stream its
    * `idle_timeout` (5 minutes), and lost its snapshot.
    */
@@ -201,7 +206,10 @@ export const ErrorCode = {
   CONFIG_EXISTS: "CONFIG_EXISTS",
   /** The feed does not exist, or was dropped while it was open. */
   CONFIG_FEED_UNKNOWN: "CONFIG_FEED_UNKNOWN",
-  /** The feed exceeded its size limit, and its changes were discarded. */
+  /**
+   * The feed has discarded its changes: it is `lossy` and exceeded its size limit, or a commit
+   * was damaged.
+   */
   CONFIG_FEED_LOST: "CONFIG_FEED_LOST",
   /**
    * The migrations are unreadable, have a missing or duplicated version, or differ from those

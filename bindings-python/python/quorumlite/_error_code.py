@@ -137,6 +137,9 @@ class ErrorCode:
     message exceeds the maximum size."""
     BUSY_LIMIT: Final = "BUSY_LIMIT"
     """The call has met one of the limits on concurrent work. Nothing was applied."""
+    BUSY_FEED_FULL: Final = "BUSY_FEED_FULL"
+    """The changes of the write do not fit into the feed that the message names. Nothing was
+    applied."""
     BUSY_TRANSACTION_TIME: Final = "BUSY_TRANSACTION_TIME"
     """A transaction exceeded its ``idle_timeout`` (5 s) or ``total_timeout`` (60 s), or a
     stream its ``idle_timeout`` (5 minutes), and lost its snapshot."""
@@ -154,7 +157,8 @@ class ErrorCode:
     CONFIG_FEED_UNKNOWN: Final = "CONFIG_FEED_UNKNOWN"
     """The feed does not exist, or was dropped while it was open."""
     CONFIG_FEED_LOST: Final = "CONFIG_FEED_LOST"
-    """The feed exceeded its size limit, and its changes were discarded."""
+    """The feed has discarded its changes: it is ``lossy`` and exceeded its size limit, or a
+    commit was damaged."""
     CONFIG_MIGRATION: Final = "CONFIG_MIGRATION"
     """The migrations are unreadable, have a missing or duplicated version, or differ from those
     that were applied."""

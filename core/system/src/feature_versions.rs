@@ -8,7 +8,7 @@
 use quorumlite_base::error::{Error, ErrorCode, Result};
 
 /// The newest feature version that this build can apply.
-const NEWEST_FEATURE_VERSION: u32 = 2;
+const NEWEST_FEATURE_VERSION: u32 = 3;
 /// The oldest feature version that this build can apply. Raising it forces older members to upgrade
 /// through an intermediate release.
 const OLDEST_FEATURE_VERSION: u32 = 1;
@@ -26,6 +26,8 @@ pub const COMPRESSION_FEATURE_VERSION: u32 = 2;
 pub const FILES_FEATURE_VERSION: u32 = 2;
 /// From this feature version on, the log can record the key of the backups.
 pub const BACKUP_KEY_FEATURE_VERSION: u32 = 2;
+/// From this feature version on, every member stores whether a feed is lossy.
+pub const LOSSY_FEEDS_FEATURE_VERSION: u32 = 3;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

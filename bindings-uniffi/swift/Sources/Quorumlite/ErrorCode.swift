@@ -132,6 +132,9 @@ public enum ErrorCode {
     public static let `busyCommandTooLarge` = "BUSY_COMMAND_TOO_LARGE"
     /// The call has met one of the limits on concurrent work. Nothing was applied.
     public static let `busyLimit` = "BUSY_LIMIT"
+    /// The changes of the write do not fit into the feed that the message names. Nothing was
+    /// applied.
+    public static let `busyFeedFull` = "BUSY_FEED_FULL"
     /// A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s), or a stream
     /// its `idle_timeout` (5 minutes), and lost its snapshot.
     public static let `busyTransactionTime` = "BUSY_TRANSACTION_TIME"
@@ -148,7 +151,8 @@ public enum ErrorCode {
     public static let `configExists` = "CONFIG_EXISTS"
     /// The feed does not exist, or was dropped while it was open.
     public static let `configFeedUnknown` = "CONFIG_FEED_UNKNOWN"
-    /// The feed exceeded its size limit, and its changes were discarded.
+    /// The feed has discarded its changes: it is `lossy` and exceeded its size limit, or a
+    /// commit was damaged.
     public static let `configFeedLost` = "CONFIG_FEED_LOST"
     /// The migrations are unreadable, have a missing or duplicated version, or differ from
     /// those that were applied.

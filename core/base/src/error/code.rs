@@ -349,6 +349,13 @@ error_codes! {
         /// Retry later, or do less at once. See `docs/reference/errors.md#limits`.
         BusyLimit = "BUSY_LIMIT",
 
+        /// The changes of the write do not fit into the feed that the message names. Nothing was
+        /// applied.
+        ///
+        /// Let the feed's consumer catch up, write less at once, or drop the feed. See
+        /// `docs/guides/feeds.md#the-size-limit`.
+        BusyFeedFull = "BUSY_FEED_FULL",
+
         /// A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s), or a stream
         /// its `idle_timeout` (5 minutes), and lost its snapshot.
         ///
@@ -385,7 +392,8 @@ error_codes! {
         /// Create it, and open it again.
         ConfigFeedUnknown = "CONFIG_FEED_UNKNOWN",
 
-        /// The feed exceeded its size limit, and its changes were discarded.
+        /// The feed has discarded its changes: it is `lossy` and exceeded its size limit, or a
+        /// commit was damaged.
         ///
         /// Drop it and create it with a snapshot. See `docs/guides/feeds.md#the-size-limit`.
         ConfigFeedLost = "CONFIG_FEED_LOST",

@@ -181,6 +181,11 @@ public object ErrorCode {
     /** The call has met one of the limits on concurrent work. Nothing was applied. */
     public const val BUSY_LIMIT: String = "BUSY_LIMIT"
     /**
+     * The changes of the write do not fit into the feed that the message names. Nothing was
+     * applied.
+     */
+    public const val BUSY_FEED_FULL: String = "BUSY_FEED_FULL"
+    /**
      * A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s), or a stream
      * its `idle_timeout` (5 minutes), and lost its snapshot.
      */
@@ -204,7 +209,10 @@ public object ErrorCode {
     public const val CONFIG_EXISTS: String = "CONFIG_EXISTS"
     /** The feed does not exist, or was dropped while it was open. */
     public const val CONFIG_FEED_UNKNOWN: String = "CONFIG_FEED_UNKNOWN"
-    /** The feed exceeded its size limit, and its changes were discarded. */
+    /**
+     * The feed has discarded its changes: it is `lossy` and exceeded its size limit, or a
+     * commit was damaged.
+     */
     public const val CONFIG_FEED_LOST: String = "CONFIG_FEED_LOST"
     /**
      * The migrations are unreadable, have a missing or duplicated version, or differ from those
