@@ -189,6 +189,9 @@ pub(crate) fn backups(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Backups> 
     if let Some(v) = options::optional(from, "old_keys", convert::addresses)? {
         out.old_keys = v;
     }
+    if let Some(v) = options::get(from, "allow_new_key", convert::boolean).map(Some)? {
+        out.allow_new_key = v;
+    }
     Ok(out)
 }
 

@@ -361,6 +361,7 @@ pub struct Backups {
     pub timestamped: Option<bool>,
     pub compress: Option<bool>,
     pub old_keys: Option<Vec<String>>,
+    pub allow_new_key: Option<bool>,
 }
 
 impl TryFrom<Backups> for quorumlite::Backups {
@@ -394,6 +395,9 @@ impl TryFrom<Backups> for quorumlite::Backups {
         }
         if let Some(v) = from.old_keys {
             out.old_keys = v;
+        }
+        if let Some(v) = from.allow_new_key {
+            out.allow_new_key = v;
         }
         Ok(out)
     }

@@ -255,10 +255,15 @@ export const ErrorCode = {
   /** A transaction or one of its streams was used after the commit or rollback. */
   CONFIG_TRANSACTION_OVER: "CONFIG_TRANSACTION_OVER",
   /**
-   * The store has no backup, none for that index or time, or backups of several clusters or of
-   * a drill; or `restore` is combined with `join` or the learner role.
+   * The store has no backup, none for that index or time, or several histories to choose from;
+   * or `restore` is combined with `join` or the learner role.
    */
   CONFIG_RESTORE: "CONFIG_RESTORE",
+  /**
+   * The automatic backups cannot be complete: this node's key is not theirs, or the members do
+   * not share the folder in `url`.
+   */
+  CONFIG_BACKUPS: "CONFIG_BACKUPS",
   /**
    * The SQLite file given to `load` or `import_file` is unreadable or damaged, or has changed
    * since its import.

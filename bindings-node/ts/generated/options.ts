@@ -65,6 +65,7 @@ export const OPTIONS = {
     ["timestamped", "timestamped", "bool"],
     ["compress", "compress", "bool"],
     ["oldKeys", "oldKeys", "addresses"],
+    ["allowNewKey", "allowNewKey", "bool"],
   ],
   Restore: [
     ["url", "url", "url"],

@@ -319,6 +319,12 @@ export interface Backups {
   compress?: boolean | undefined;
   /** The previous values of `key`. With them, backups continue until a new key takes effect. */
   oldKeys?: readonly string[] | undefined;
+  /**
+   * Open although the backups have neither `key` nor one of `oldKeys`, in order to replace a
+   * lost key or to begin or stop encrypting. Nothing is backed up until the key is rotated.
+   * Default: `false`.
+   */
+  allowNewKey?: boolean | undefined;
 }
 
 /**
@@ -339,7 +345,7 @@ export interface Restore {
   toIndex?: number | undefined;
   /** For point-in-time recovery: restore the state as of this time, by the leaders' clocks. */
   toTime?: Date | undefined;
-  /** The ID of the cluster to restore, if the store holds several. */
+  /** The ID of the history to restore, if the store holds several. The error lists them. */
   cluster?: string | undefined;
   /**
    * Start with an empty database if the store is reachable and has no backup. By default that

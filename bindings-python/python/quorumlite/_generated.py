@@ -701,6 +701,9 @@ class Backups:
         compress: Compress with LZ4. True by default.
         old_keys: The previous values of ``key``. With them, backups continue until a new key
             takes effect.
+        allow_new_key: Open although the backups have neither ``key`` nor one of ``old_keys``,
+            in order to replace a lost key or to begin or stop encrypting. Nothing is backed up
+            until the key is rotated.
     """
 
     def __init__(
@@ -716,6 +719,7 @@ class Backups:
         timestamped: bool = True,
         compress: bool = True,
         old_keys: Sequence[str] | None = None,
+        allow_new_key: bool = False,
     ) -> None:
         self.url = os.fspath(url)
         self.options = dict(options or {})
@@ -727,6 +731,7 @@ class Backups:
         self.timestamped = timestamped
         self.compress = compress
         self.old_keys = old_keys
+        self.allow_new_key = allow_new_key
 
 
 @final
@@ -742,7 +747,8 @@ class Restore:
         to_index: Restore up to this log index instead of the latest state.
         to_time: For point-in-time recovery: restore the state as of this time, by the leaders'
             clocks.
-        cluster: The ID of the cluster to restore, if the store holds several.
+        cluster: The ID of the history to restore, if the store holds several. The error lists
+            them.
         or_empty: Start with an empty database if the store is reachable and has no backup. By
             default that is an error.
         old_keys: Further keys to try, for the backups that were made before ``key`` took

@@ -41,6 +41,9 @@ pub struct Backups {
     pub compress: bool,
     /// The previous values of `key`. With them, backups continue until a new key takes effect.
     pub old_keys: Vec<String>,
+    /// Open although the backups have neither `key` nor one of `old_keys`, in order to replace a
+    /// lost key or to begin or stop encrypting. Nothing is backed up until the key is rotated.
+    pub allow_new_key: bool,
 }
 
 impl Backups {
@@ -57,6 +60,7 @@ impl Backups {
             timestamped: true,
             compress: true,
             old_keys: Vec::new(),
+            allow_new_key: false,
         }
     }
 
@@ -120,7 +124,7 @@ pub struct Restore {
     pub to_index: Option<u64>,
     /// For point-in-time recovery: restore the state as of this time, by the leaders' clocks.
     pub to_time: Option<SystemTime>,
-    /// The ID of the cluster to restore, if the store holds several.
+    /// The ID of the history to restore, if the store holds several. The error lists them.
     pub cluster: Option<String>,
     /// Start with an empty database if the store is reachable and has no backup. By default that is
     /// an error.

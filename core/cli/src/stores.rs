@@ -51,6 +51,9 @@ pub struct StoreOptions {
     /// Otherwise they are taken from QUORUMLITE_BACKUP_OLD_KEYS, separated by commas.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     backup_old_key_file: Vec<PathBuf>,
+    /// Start although the backups have another key or none, in order to run `rotate-backup-key`.
+    #[arg(long, requires = "backups", hide_short_help = true)]
+    pub backup_allow_new_key: bool,
     /// A store option, such as `endpoint=http://127.0.0.1:9000`. Put credentials in the
     /// environment, because other users can see command lines.
     #[arg(long, value_name = "NAME=VALUE", hide_short_help = true)]
@@ -58,6 +61,9 @@ pub struct StoreOptions {
     /// Initialize an empty directory from the latest backup at this URL.
     #[arg(long, value_name = "URL", hide_short_help = true)]
     restore: Option<String>,
+    /// The ID of the history to restore, if the store has several.
+    #[arg(long, value_name = "ID", requires = "restore", hide_short_help = true)]
+    restore_cluster: Option<String>,
     /// Start with an empty database if there is no backup.
     #[arg(long, requires = "restore", hide_short_help = true)]
     or_empty: bool,
@@ -99,6 +105,7 @@ impl StoreOptions {
                 only_if_changed: !self.backup_always,
                 timestamped: !self.backup_one_name,
                 compress: !self.backup_uncompressed,
+                allow_new_key: self.backup_allow_new_key,
                 url: defaults.url,
             });
         }
@@ -114,6 +121,7 @@ impl StoreOptions {
             key: self.key()?,
             old_keys: self.old_keys()?,
             or_empty: self.or_empty,
+            cluster: self.restore_cluster.clone(),
             ..Restore::new(url)
         })
     }

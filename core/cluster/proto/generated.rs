@@ -434,6 +434,8 @@ pub struct BackupOptions {
     pub compress: bool,
     #[prost(string, repeated, tag = "10")]
     pub old_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "11")]
+    pub allow_new_key: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WebhookOptions {
@@ -881,6 +883,9 @@ pub struct BackupReport {
     pub lag_us: u64,
     #[prost(string, optional, tag = "4")]
     pub error: ::core::option::Option<::prost::alloc::string::String>,
+    /// The name of an object that this node has put into its store, for the others to look for.
+    #[prost(string, optional, tag = "5")]
+    pub probe: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// What the holder of a read lease asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -187,9 +187,12 @@ public enum ErrorCode {
     public static let `configDeadlock` = "CONFIG_DEADLOCK"
     /// A transaction or one of its streams was used after the commit or rollback.
     public static let `configTransactionOver` = "CONFIG_TRANSACTION_OVER"
-    /// The store has no backup, none for that index or time, or backups of several clusters or
-    /// of a drill; or `restore` is combined with `join` or the learner role.
+    /// The store has no backup, none for that index or time, or several histories to choose
+    /// from; or `restore` is combined with `join` or the learner role.
     public static let `configRestore` = "CONFIG_RESTORE"
+    /// The automatic backups cannot be complete: this node's key is not theirs, or the members
+    /// do not share the folder in `url`.
+    public static let `configBackups` = "CONFIG_BACKUPS"
     /// The SQLite file given to `load` or `import_file` is unreadable or damaged, or has
     /// changed since its import.
     public static let `configLoad` = "CONFIG_LOAD"

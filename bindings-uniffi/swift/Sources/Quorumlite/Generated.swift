@@ -504,6 +504,9 @@ public struct Backups: Sendable, Hashable {
     public var compress: Bool
     /// The previous values of `key`. With them, backups continue until a new key takes effect.
     public var oldKeys: [String]
+    /// Open although the backups have neither `key` nor one of `oldKeys`, in order to replace a
+    /// lost key or to begin or stop encrypting. Nothing is backed up until the key is rotated.
+    public var allowNewKey: Bool
 
     public init(
         url: String,
@@ -515,7 +518,8 @@ public struct Backups: Sendable, Hashable {
         onlyIfChanged: Bool = true,
         timestamped: Bool = true,
         compress: Bool = true,
-        oldKeys: [String] = []
+        oldKeys: [String] = [],
+        allowNewKey: Bool = false
     ) {
         self.url = url
         self.options = options
@@ -527,6 +531,7 @@ public struct Backups: Sendable, Hashable {
         self.timestamped = timestamped
         self.compress = compress
         self.oldKeys = oldKeys
+        self.allowNewKey = allowNewKey
     }
 
     var native: QuorumliteFFI.Backups {
@@ -540,7 +545,8 @@ public struct Backups: Sendable, Hashable {
             onlyIfChanged: onlyIfChanged,
             timestamped: timestamped,
             compress: compress,
-            oldKeys: oldKeys
+            oldKeys: oldKeys,
+            allowNewKey: allowNewKey
         )
     }
 }
@@ -559,7 +565,7 @@ public struct Restore: Sendable, Hashable {
     public var toIndex: UInt64?
     /// For point-in-time recovery: restore the state as of this time, by the leaders' clocks.
     public var toTime: Date?
-    /// The ID of the cluster to restore, if the store holds several.
+    /// The ID of the history to restore, if the store holds several. The error lists them.
     public var cluster: String?
     /// Start with an empty database if the store is reachable and has no backup. By default
     /// that is an error.

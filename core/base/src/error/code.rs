@@ -473,11 +473,18 @@ error_codes! {
         /// Begin another one.
         ConfigTransactionOver = "CONFIG_TRANSACTION_OVER",
 
-        /// The store has no backup, none for that index or time, or backups of several clusters or
-        /// of a drill; or `restore` is combined with `join` or the learner role.
+        /// The store has no backup, none for that index or time, or several histories to choose
+        /// from; or `restore` is combined with `join` or the learner role.
         ///
         /// See the message; `quorumlite restore URL` lists what is there.
         ConfigRestore = "CONFIG_RESTORE",
+
+        /// The automatic backups cannot be complete: this node's key is not theirs, or the members
+        /// do not share the folder in `url`.
+        ///
+        /// Pass the right key or rotate it, and give all members one store. See
+        /// `docs/runbooks/backups.md`.
+        ConfigBackups = "CONFIG_BACKUPS",
 
         /// The SQLite file given to `load` or `import_file` is unreadable or damaged, or has
         /// changed since its import.

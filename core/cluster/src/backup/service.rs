@@ -172,6 +172,7 @@ impl BackupService {
             base_time: progress.base_time,
             lag_us: progress.unarchived.map_or(0, |(_, time)| now.saturating_sub(time)),
             error: stalled.or_else(|| progress.errors.iter().flatten().next().cloned()),
+            probe: None,
         })
     }
 

@@ -439,6 +439,11 @@ public data class Backups(
     val compress: Boolean = true,
     /** The previous values of `key`. With them, backups continue until a new key takes effect. */
     val oldKeys: List<String> = emptyList(),
+    /**
+     * Open although the backups have neither `key` nor one of `oldKeys`, in order to replace a
+     * lost key or to begin or stop encrypting. Nothing is backed up until the key is rotated.
+     */
+    val allowNewKey: Boolean = false,
 ) {
     /** Omits secrets, so that they cannot reach a log. */
     override fun toString(): String = "Backups(...)"
@@ -455,6 +460,7 @@ internal fun Backups.toNative() = io.quorumlite.ffi.Backups(
     timestamped = timestamped,
     compress = compress,
     oldKeys = oldKeys.let { addresses(it, "oldKeys") },
+    allowNewKey = allowNewKey,
 )
 
 /**
@@ -475,7 +481,7 @@ public data class Restore @JvmOverloads constructor(
     val toIndex: Long? = null,
     /** For point-in-time recovery: restore the state as of this time, by the leaders' clocks. */
     val toTime: java.time.Instant? = null,
-    /** The ID of the cluster to restore, if the store holds several. */
+    /** The ID of the history to restore, if the store holds several. The error lists them. */
     val cluster: String? = null,
     /**
      * Start with an empty database if the store is reachable and has no backup. By default that

@@ -152,8 +152,8 @@ public class ConfigBuilder(dir: String) {
      * `Status.backupError` and as events.
      */
     @JvmOverloads
-    public fun backups(url: String, options: Map<String, String> = emptyMap(), key: String? = null, interval: Duration? = null, continuous: Duration? = null, keep: Int? = null, onlyIfChanged: Boolean = true, timestamped: Boolean = true, compress: Boolean = true, oldKeys: List<String> = emptyList()): ConfigBuilder =
-        apply { config = config.copy(backups = Backups(url, options.toMap(), key, interval?.toKotlinDuration(), continuous?.toKotlinDuration(), keep, onlyIfChanged, timestamped, compress, oldKeys.toList())) }
+    public fun backups(url: String, options: Map<String, String> = emptyMap(), key: String? = null, interval: Duration? = null, continuous: Duration? = null, keep: Int? = null, onlyIfChanged: Boolean = true, timestamped: Boolean = true, compress: Boolean = true, oldKeys: List<String> = emptyList(), allowNewKey: Boolean = false): ConfigBuilder =
+        apply { config = config.copy(backups = Backups(url, options.toMap(), key, interval?.toKotlinDuration(), continuous?.toKotlinDuration(), keep, onlyIfChanged, timestamped, compress, oldKeys.toList(), allowNewKey)) }
 
     /**
      * Backups that initialize an empty data directory, for a standalone node or the first node
