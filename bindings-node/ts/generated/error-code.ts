@@ -285,6 +285,11 @@ export const ErrorCode = {
    * or a database is ahead of its log.
    */
   CONFIG_RECOVERY: "CONFIG_RECOVERY",
+  /**
+   * The data directory is a copy of a member's, and no majority has confirmed that it may take
+   * that member's place.
+   */
+  CONFIG_COPIED: "CONFIG_COPIED",
   /** No member has this ID. */
   CONFIG_MEMBER: "CONFIG_MEMBER",
   /**

@@ -213,6 +213,9 @@ class ErrorCode:
     CONFIG_RECOVERY: Final = "CONFIG_RECOVERY"
     """``recover_lost_quorum`` was interrupted in this directory, there is nothing in it to
     recover, or a database is ahead of its log."""
+    CONFIG_COPIED: Final = "CONFIG_COPIED"
+    """The data directory is a copy of a member's, and no majority has confirmed that it may
+    take that member's place."""
     CONFIG_MEMBER: Final = "CONFIG_MEMBER"
     """No member has this ID."""
     CONFIG_QUORUM: Final = "CONFIG_QUORUM"

@@ -736,6 +736,9 @@ pub struct MemberResponse {
     /// After a `prepare`: who has the node's name.
     #[prost(message, optional, tag = "2")]
     pub listed: ::core::option::Option<ListedMember>,
+    /// After a `prepare`: the addresses that the leader does not dial. See `relocation.rs`.
+    #[prost(string, repeated, tag = "3")]
+    pub avoided: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The member that owns a name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

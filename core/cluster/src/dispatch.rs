@@ -368,7 +368,7 @@ fn join_request(body: Bytes) -> Result<proto::JoinRequest> {
 }
 
 fn member_response(index: u64) -> Result<Bytes> {
-    Ok(codec::encode(&proto::MemberResponse { index, listed: None }))
+    Ok(codec::encode(&proto::MemberResponse { index, ..Default::default() }))
 }
 
 #[cfg(test)]

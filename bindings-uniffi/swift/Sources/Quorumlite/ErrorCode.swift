@@ -206,6 +206,9 @@ public enum ErrorCode {
     /// `recover_lost_quorum` was interrupted in this directory, there is nothing in it to
     /// recover, or a database is ahead of its log.
     public static let `configRecovery` = "CONFIG_RECOVERY"
+    /// The data directory is a copy of a member's, and no majority has confirmed that it may
+    /// take that member's place.
+    public static let `configCopied` = "CONFIG_COPIED"
     /// No member has this ID.
     public static let `configMember` = "CONFIG_MEMBER"
     /// The change would leave too few reachable voters, or more than the cluster maintains; or

@@ -514,6 +514,13 @@ error_codes! {
         /// Follow the message. See `docs/runbooks/lost-quorum.md`.
         ConfigRecovery = "CONFIG_RECOVERY",
 
+        /// The data directory is a copy of a member's, and no majority has confirmed that it may
+        /// take that member's place.
+        ///
+        /// Start the other members. `quorumlite recover` makes a copy a cluster of its own, and
+        /// `quorumlite accept-move` accepts one that was only moved.
+        ConfigCopied = "CONFIG_COPIED",
+
         /// No member has this ID.
         ///
         /// Use an ID that the message lists.

@@ -139,7 +139,7 @@ impl MembershipService {
             // The promotion may have been made by another request, or by the voter manager.
             index = self.consensus.log_barrier().await?;
         }
-        Ok(proto::MemberResponse { index, listed: None })
+        Ok(proto::MemberResponse { index, ..Default::default() })
     }
 
     /// A member with `role` at `address` that no longer responds. A node loses a generated ID with
@@ -177,7 +177,7 @@ impl MembershipService {
                     directory: directory(&member),
                     votes: member.role == Role::Voter,
                 });
-                return Ok(proto::MemberResponse { index, listed });
+                return Ok(proto::MemberResponse { index, listed, ..Default::default() });
             }
             let change = MemberChange::Remove(request.node_id.clone());
             if let Some(at) = self.consensus.membership.change_members(&seen, vec![change]).await? {

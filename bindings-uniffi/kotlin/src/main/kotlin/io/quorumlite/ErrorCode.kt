@@ -290,6 +290,11 @@ public object ErrorCode {
      * recover, or a database is ahead of its log.
      */
     public const val CONFIG_RECOVERY: String = "CONFIG_RECOVERY"
+    /**
+     * The data directory is a copy of a member's, and no majority has confirmed that it may
+     * take that member's place.
+     */
+    public const val CONFIG_COPIED: String = "CONFIG_COPIED"
     /** No member has this ID. */
     public const val CONFIG_MEMBER: String = "CONFIG_MEMBER"
     /**
