@@ -276,6 +276,11 @@ export const ErrorCode = {
    */
   CONFIG_DATABASES: "CONFIG_DATABASES",
   /**
+   * A folder of `run --files` has a file that cannot be replicated, so the application does not
+   * start, or its commits and syncs fail.
+   */
+  CONFIG_FILES: "CONFIG_FILES",
+  /**
    * The node has no database of this name, or none was named and it has only others than
    * `main`.
    */

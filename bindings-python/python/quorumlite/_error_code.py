@@ -207,6 +207,9 @@ class ErrorCode:
     """A ``--database`` of ``run`` is invalid or differs from the running node's, the extension
     is missing, the application's SQLite cannot use it or encrypts the file, its user is not
     that of ``run``, or a file is not replicated until you choose it."""
+    CONFIG_FILES: Final = "CONFIG_FILES"
+    """A folder of ``run --files`` has a file that cannot be replicated, so the application does
+    not start, or its commits and syncs fail."""
     CONFIG_DATABASE_UNKNOWN: Final = "CONFIG_DATABASE_UNKNOWN"
     """The node has no database of this name, or none was named and it has only others than
     ``main``."""

@@ -200,6 +200,9 @@ public enum ErrorCode {
     /// missing, the application's SQLite cannot use it or encrypts the file, its user is not
     /// that of `run`, or a file is not replicated until you choose it.
     public static let `configDatabases` = "CONFIG_DATABASES"
+    /// A folder of `run --files` has a file that cannot be replicated, so the application does
+    /// not start, or its commits and syncs fail.
+    public static let `configFiles` = "CONFIG_FILES"
     /// The node has no database of this name, or none was named and it has only others than
     /// `main`.
     public static let `configDatabaseUnknown` = "CONFIG_DATABASE_UNKNOWN"

@@ -501,6 +501,13 @@ error_codes! {
         /// `docs/guides/existing-applications.md`.
         ConfigDatabases = "CONFIG_DATABASES",
 
+        /// A folder of `run --files` has a file that cannot be replicated, so the application does
+        /// not start, or its commits and syncs fail.
+        ///
+        /// Remove the file that the message names, or change the options as it says. See
+        /// `docs/guides/folders.md`.
+        ConfigFiles = "CONFIG_FILES",
+
         /// The node has no database of this name, or none was named and it has only others than
         /// `main`.
         ///

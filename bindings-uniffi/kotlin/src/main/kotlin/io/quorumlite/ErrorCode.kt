@@ -281,6 +281,11 @@ public object ErrorCode {
      */
     public const val CONFIG_DATABASES: String = "CONFIG_DATABASES"
     /**
+     * A folder of `run --files` has a file that cannot be replicated, so the application does
+     * not start, or its commits and syncs fail.
+     */
+    public const val CONFIG_FILES: String = "CONFIG_FILES"
+    /**
      * The node has no database of this name, or none was named and it has only others than
      * `main`.
      */
