@@ -245,7 +245,7 @@ export const ErrorCode = {
   CONFIG_KEY_REUSED: "CONFIG_KEY_REUSED",
   /** The data directory has the data of a token with another name, who may be another user. */
   CONFIG_TOKEN_NAME: "CONFIG_TOKEN_NAME",
-  /** `sign_out` would delete writes that have not reached the cluster. Nothing was deleted. */
+  /** `sign_out` would delete writes that are pending or rejected. Nothing was deleted. */
   CONFIG_PENDING_WRITES: "CONFIG_PENDING_WRITES",
   /**
    * A write through the database was called within a transaction that holds its write lock, so
@@ -360,7 +360,7 @@ export const ErrorCode = {
    */
   FORBIDDEN_PEER: "FORBIDDEN_PEER",
   /**
-   * The device's token was revoked or replaced, has expired, or does not match the contacted
+   * The device's token was revoked or replaced, has expired, or does not trust the contacted
    * cluster. Local reads still work.
    */
   FORBIDDEN_TOKEN: "FORBIDDEN_TOKEN",
@@ -368,6 +368,16 @@ export const ErrorCode = {
   FORBIDDEN_RIGHTS: "FORBIDDEN_RIGHTS",
   /** The device's token does not name this database, or the database was dropped. */
   FORBIDDEN_DATABASE: "FORBIDDEN_DATABASE",
+  /**
+   * A device's offline write lets SQLite choose an INTEGER PRIMARY KEY, or names a hidden
+   * rowid. On the cluster, that number may belong to somebody else's row. Nothing was stored.
+   */
+  FORBIDDEN_OFFLINE_KEY: "FORBIDDEN_OFFLINE_KEY",
+  /**
+   * A device's offline write could change a row of an append-only table, or reads its key.
+   * Nothing was stored.
+   */
+  FORBIDDEN_APPEND_ONLY: "FORBIDDEN_APPEND_ONLY",
   /**
    * Another node has a different secret or certificate authority, only one side uses TLS, or
    * the backup store rejected the credentials.

@@ -187,8 +187,7 @@ class ErrorCode:
     CONFIG_TOKEN_NAME: Final = "CONFIG_TOKEN_NAME"
     """The data directory has the data of a token with another name, who may be another user."""
     CONFIG_PENDING_WRITES: Final = "CONFIG_PENDING_WRITES"
-    """``sign_out`` would delete writes that have not reached the cluster. Nothing was
-    deleted."""
+    """``sign_out`` would delete writes that are pending or rejected. Nothing was deleted."""
     CONFIG_DEADLOCK: Final = "CONFIG_DEADLOCK"
     """A write through the database was called within a transaction that holds its write lock,
     so each would have waited for the other. The write was not sent."""
@@ -267,12 +266,18 @@ class ErrorCode:
     """The program at a member's address belongs to another cluster, or does not support this
     node's protocol or request."""
     FORBIDDEN_TOKEN: Final = "FORBIDDEN_TOKEN"
-    """The device's token was revoked or replaced, has expired, or does not match the contacted
+    """The device's token was revoked or replaced, has expired, or does not trust the contacted
     cluster. Local reads still work."""
     FORBIDDEN_RIGHTS: Final = "FORBIDDEN_RIGHTS"
     """The device's token does not allow this call or statement."""
     FORBIDDEN_DATABASE: Final = "FORBIDDEN_DATABASE"
     """The device's token does not name this database, or the database was dropped."""
+    FORBIDDEN_OFFLINE_KEY: Final = "FORBIDDEN_OFFLINE_KEY"
+    """A device's offline write lets SQLite choose an INTEGER PRIMARY KEY, or names a hidden
+    rowid. On the cluster, that number may belong to somebody else's row. Nothing was stored."""
+    FORBIDDEN_APPEND_ONLY: Final = "FORBIDDEN_APPEND_ONLY"
+    """A device's offline write could change a row of an append-only table, or reads its key.
+    Nothing was stored."""
     FORBIDDEN_CREDENTIALS: Final = "FORBIDDEN_CREDENTIALS"
     """Another node has a different secret or certificate authority, only one side uses TLS, or
     the backup store rejected the credentials."""

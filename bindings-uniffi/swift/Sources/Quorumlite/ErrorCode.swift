@@ -180,7 +180,7 @@ public enum ErrorCode {
     public static let `configKeyReused` = "CONFIG_KEY_REUSED"
     /// The data directory has the data of a token with another name, who may be another user.
     public static let `configTokenName` = "CONFIG_TOKEN_NAME"
-    /// `sign_out` would delete writes that have not reached the cluster. Nothing was deleted.
+    /// `sign_out` would delete writes that are pending or rejected. Nothing was deleted.
     public static let `configPendingWrites` = "CONFIG_PENDING_WRITES"
     /// A write through the database was called within a transaction that holds its write lock,
     /// so each would have waited for the other. The write was not sent.
@@ -258,13 +258,20 @@ public enum ErrorCode {
     /// The program at a member's address belongs to another cluster, or does not support this
     /// node's protocol or request.
     public static let `forbiddenPeer` = "FORBIDDEN_PEER"
-    /// The device's token was revoked or replaced, has expired, or does not match the contacted
+    /// The device's token was revoked or replaced, has expired, or does not trust the contacted
     /// cluster. Local reads still work.
     public static let `forbiddenToken` = "FORBIDDEN_TOKEN"
     /// The device's token does not allow this call or statement.
     public static let `forbiddenRights` = "FORBIDDEN_RIGHTS"
     /// The device's token does not name this database, or the database was dropped.
     public static let `forbiddenDatabase` = "FORBIDDEN_DATABASE"
+    /// A device's offline write lets SQLite choose an INTEGER PRIMARY KEY, or names a hidden
+    /// rowid. On the cluster, that number may belong to somebody else's row. Nothing was
+    /// stored.
+    public static let `forbiddenOfflineKey` = "FORBIDDEN_OFFLINE_KEY"
+    /// A device's offline write could change a row of an append-only table, or reads its key.
+    /// Nothing was stored.
+    public static let `forbiddenAppendOnly` = "FORBIDDEN_APPEND_ONLY"
     /// Another node has a different secret or certificate authority, only one side uses TLS, or
     /// the backup store rejected the credentials.
     public static let `forbiddenCredentials` = "FORBIDDEN_CREDENTIALS"

@@ -107,7 +107,7 @@ error_codes! {
         /// rejected or its row has got another key. It could have reached somebody else's row.
         ///
         /// Check the data, and write again if necessary. See
-        /// `docs/concepts/devices.md#keys-and-dependent-writes`.
+        /// `docs/concepts/devices.md`.
         OutboxDependency = "OUTBOX_DEPENDENCY",
 
         /// A write in the outbox reached the log before the previous one had an outcome.
@@ -457,9 +457,9 @@ error_codes! {
         /// `docs/concepts/devices.md#signing-out`.
         ConfigTokenName = "CONFIG_TOKEN_NAME",
 
-        /// `sign_out` would delete writes that have not reached the cluster. Nothing was deleted.
+        /// `sign_out` would delete writes that are pending or rejected. Nothing was deleted.
         ///
-        /// Flush the outbox first, or pass `discard_pending`.
+        /// Flush the outbox and dismiss its rejected writes, or pass `discard_pending`.
         ConfigPendingWrites = "CONFIG_PENDING_WRITES",
 
         /// A write through the database was called within a transaction that holds its write lock,
@@ -638,7 +638,7 @@ error_codes! {
         /// open it with `join`.
         ForbiddenPeer = "FORBIDDEN_PEER",
 
-        /// The device's token was revoked or replaced, has expired, or does not match the contacted
+        /// The device's token was revoked or replaced, has expired, or does not trust the contacted
         /// cluster. Local reads still work.
         ///
         /// Check `join`, or pass a new token to `set_token` or `open`.
@@ -655,6 +655,20 @@ error_codes! {
         /// applied.
         ForbiddenDatabase = "FORBIDDEN_DATABASE",
 
+        /// A device's offline write lets SQLite choose an INTEGER PRIMARY KEY, or names a hidden
+        /// rowid. On the cluster, that number may belong to somebody else's row. Nothing was stored.
+        ///
+        /// Use keys from `uuid7()`, or declare the table append-only. See
+        /// `docs/concepts/devices.md`.
+        ForbiddenOfflineKey = "FORBIDDEN_OFFLINE_KEY",
+
+        /// A device's offline write could change a row of an append-only table, or reads its key.
+        /// Nothing was stored.
+        ///
+        /// Do that on a server, or give the table keys from `uuid7()`. See
+        /// `docs/concepts/devices.md`.
+        ForbiddenAppendOnly = "FORBIDDEN_APPEND_ONLY",
+
         /// Another node has a different secret or certificate authority, only one side uses TLS, or
         /// the backup store rejected the credentials.
         ///
@@ -666,7 +680,7 @@ error_codes! {
         /// directory while its old cluster still expects it.
         ///
         /// Check the address. If the node lost its data, delete its directory and open it with
-        /// `join`.
+        /// `join`. A device accepts no more writes, and must sign out.
         ForbiddenCluster = "FORBIDDEN_CLUSTER",
 
         /// This process belongs to an instance of the application that is no longer the active one.

@@ -250,7 +250,7 @@ public object ErrorCode {
     public const val CONFIG_KEY_REUSED: String = "CONFIG_KEY_REUSED"
     /** The data directory has the data of a token with another name, who may be another user. */
     public const val CONFIG_TOKEN_NAME: String = "CONFIG_TOKEN_NAME"
-    /** `sign_out` would delete writes that have not reached the cluster. Nothing was deleted. */
+    /** `sign_out` would delete writes that are pending or rejected. Nothing was deleted. */
     public const val CONFIG_PENDING_WRITES: String = "CONFIG_PENDING_WRITES"
     /**
      * A write through the database was called within a transaction that holds its write lock,
@@ -365,7 +365,7 @@ public object ErrorCode {
      */
     public const val FORBIDDEN_PEER: String = "FORBIDDEN_PEER"
     /**
-     * The device's token was revoked or replaced, has expired, or does not match the contacted
+     * The device's token was revoked or replaced, has expired, or does not trust the contacted
      * cluster. Local reads still work.
      */
     public const val FORBIDDEN_TOKEN: String = "FORBIDDEN_TOKEN"
@@ -373,6 +373,16 @@ public object ErrorCode {
     public const val FORBIDDEN_RIGHTS: String = "FORBIDDEN_RIGHTS"
     /** The device's token does not name this database, or the database was dropped. */
     public const val FORBIDDEN_DATABASE: String = "FORBIDDEN_DATABASE"
+    /**
+     * A device's offline write lets SQLite choose an INTEGER PRIMARY KEY, or names a hidden
+     * rowid. On the cluster, that number may belong to somebody else's row. Nothing was stored.
+     */
+    public const val FORBIDDEN_OFFLINE_KEY: String = "FORBIDDEN_OFFLINE_KEY"
+    /**
+     * A device's offline write could change a row of an append-only table, or reads its key.
+     * Nothing was stored.
+     */
+    public const val FORBIDDEN_APPEND_ONLY: String = "FORBIDDEN_APPEND_ONLY"
     /**
      * Another node has a different secret or certificate authority, only one side uses TLS, or
      * the backup store rejected the credentials.
