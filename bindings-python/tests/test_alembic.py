@@ -138,6 +138,52 @@ def test_foreign_keys_are_off_only_during_a_migration(
         assert connection.exec_driver_sql("PRAGMA foreign_keys").scalar() == 1
 
 
+AUDIT = (
+    "CREATE TABLE audit(name TEXT)",
+    "CREATE TRIGGER audited AFTER UPDATE OF name ON Person "
+    "BEGIN INSERT INTO audit(name) VALUES (old.name || ':name'); END",
+    "CREATE UNIQUE INDEX one_name ON person(lower(name))",
+)
+
+
+@pytest.mark.filterwarnings("ignore:Skipped unsupported reflection")
+@pytest.mark.parametrize("transactional", [True, False])
+def test_a_rebuild_keeps_triggers_and_indexes_on_expressions(transactional, connect):
+    def swap(operations):
+        operations.add_column("person", sqlalchemy.Column("other", sqlalchemy.Text))
+        with operations.batch_alter_table("person") as batch:
+            batch.alter_column("called", new_column_name="other")
+            batch.alter_column("other", new_column_name="called")
+
+    with connect() as connection:
+        for sql in AUDIT:
+            connection.exec_driver_sql(sql)
+        for migration, column, name in (rename, "called", "Bob"), (swap, "other", "Cy"):
+            connection.commit()
+            migrate(connection, migration, transactional_ddl=transactional)
+            connection.exec_driver_sql(f"UPDATE person SET {column} = ?", (name,))
+        audited = connection.exec_driver_sql("SELECT name FROM audit").scalars().all()
+        assert audited == ["ann:name", "Bob:name"]
+        with pytest.raises(sqlalchemy.exc.IntegrityError, match="one_name"):
+            connection.exec_driver_sql("INSERT INTO person(other) VALUES ('CY')")
+
+
+@pytest.mark.filterwarnings("ignore:Skipped unsupported reflection")
+def test_a_column_that_a_trigger_uses_is_not_dropped(connect):
+    def drop(operations):
+        with operations.batch_alter_table("person") as batch:
+            batch.drop_column("name")
+
+    with connect() as connection:
+        for sql in AUDIT:
+            connection.exec_driver_sql(sql)
+        connection.commit()
+        with pytest.raises(CommandError, match="the trigger audited uses a column"):
+            migrate(connection, drop)
+        connection.exec_driver_sql("UPDATE person SET name = 'bob'")
+        assert connection.exec_driver_sql("SELECT * FROM audit").all() == [("ann:name",)]
+
+
 def test_a_rebuild_that_would_delete_rows_is_refused(connect: Callable[[], Any]) -> None:
     with connect() as connection:
         connection.exec_driver_sql("INSERT INTO person VALUES (2, 'bob')")

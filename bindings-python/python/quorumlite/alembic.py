@@ -2,7 +2,7 @@
 
 Alembic changes a column by rebuilding the table, which would delete referring rows if foreign keys
 were enforced. They are therefore off during migrations and checked at the end. DDL is
-transactional, so all migrations of a run share one transaction.
+transactional, so all migrations of a run share one transaction. A rebuilt table keeps its triggers.
 
 Alembic 1.18 and later load this module automatically; before that, ``env.py`` must import it.
 """
@@ -16,6 +16,8 @@ from alembic.ddl.sqlite import SQLiteImpl
 from alembic.util import CommandError
 from sqlalchemy import event
 from sqlalchemy.dialects.sqlite.base import SQLiteDialect
+
+from ._rebuild import statements_to_restore
 
 if TYPE_CHECKING:
     from alembic.operations.batch import ApplyBatchImpl
@@ -38,6 +40,8 @@ class QuorumliteImpl(SQLiteImpl):
     transactional_ddl = True
 
     _changes = False
+    # The temporary name of the table that is being rebuilt, and the SQL to run once it is in place.
+    _rebuild: tuple[str, list[str]] | None = None
 
     def __new__(cls, dialect: Dialect, *arguments: Any, **options: Any) -> Any:
         """Use Alembic's previous implementation for other drivers."""
@@ -50,7 +54,7 @@ class QuorumliteImpl(SQLiteImpl):
         self._begin()
 
     def prep_table_for_batch(self, batch_impl: ApplyBatchImpl, table: Table) -> None:
-        """Refuse a ``DROP TABLE`` that would delete or change referring rows."""
+        """Refuse a ``DROP TABLE`` that would delete or change referring rows, and save the triggers."""
         self._begin()
         if self.as_sql or self.connection is None:
             return
@@ -59,6 +63,19 @@ class QuorumliteImpl(SQLiteImpl):
                 f"rebuilding {table.name} could delete rows of {child}, because foreign keys "
                 "cannot be turned off in a transaction: migrate on a connection without one"
             )
+        statements = statements_to_restore(self.connection, batch_impl)
+        self._rebuild = batch_impl.temp_table_name, statements
+
+    def rename_table(self, old_table_name: str, *arguments: Any, **options: Any) -> None:
+        """Rename a table. If that completes a rebuild, restore what was dropped with the old one."""
+        super().rename_table(old_table_name, *arguments, **options)
+        if self._rebuild is None or self.connection is None:
+            return
+        temporary_name, statements = self._rebuild
+        self._rebuild = None
+        if old_table_name == temporary_name:
+            for sql in statements:
+                self.connection.exec_driver_sql(sql)
 
     def emit_begin(self) -> None:
         """Emit the SQL equivalent of ``_begin``."""
