@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -8,7 +8,8 @@ import { open } from "quorumlite";
 import { drizzle } from "quorumlite/drizzle";
 import { QuorumliteDialect } from "quorumlite/kysely";
 import { PrismaQuorumlite } from "quorumlite/prisma";
-import { standalone } from "./support.mjs";
+import { DatabaseSync } from "quorumlite/sqlite";
+import { directory, standalone } from "./support.mjs";
 
 test("databases are created, migrated, named in tokens and dropped", async (t) => {
   const migrations = mkdtempSync(join(tmpdir(), "migrations-"));
@@ -56,6 +57,24 @@ test("every adapter takes a database, and leaves its node open", async (t) => {
   await (await new PrismaQuorumlite({ database: node }).connect()).dispose();
 
   assert.equal(await ann.queryValue("SELECT count(*) FROM note"), 3);
+});
+
+test("a handle in the place of options is refused", async (t) => {
+  const node = await standalone(t);
+  const ann = await node.createDatabase("ann");
+  const dir = join(directory(t), "other");
+  for (const handle of [ann, node, node.database("ann"), new Map([["database", "ann"]])]) {
+    assert.throws(() => new PrismaQuorumlite({ dir, node: handle }), TypeError);
+    assert.throws(() => new PrismaQuorumlite({ dir, session: handle }), TypeError);
+    assert.throws(() => new DatabaseSync(dir, { node: handle }), TypeError);
+    assert.throws(() => new DatabaseSync(dir, handle), TypeError);
+    assert.throws(() => drizzle(node, handle), TypeError);
+    await assert.rejects(open(dir, handle), TypeError);
+    await assert.rejects(node.execute("SELECT 1", null, handle), TypeError);
+  }
+  assert.throws(() => new PrismaQuorumlite({ dir, node: ann }), /as 'database'/);
+  assert.throws(() => drizzle(node, { client: ann }), TypeError);
+  assert.equal(existsSync(dir), false);
 });
 
 test("a failing function stops only its own tenant", async (t) => {

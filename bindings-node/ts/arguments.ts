@@ -274,6 +274,14 @@ export function wholeNumber(what: string) {
 export const logIndex = wholeNumber("an index in the log");
 export const writeId = wholeNumber("the ID of a write");
 
+/** Whether `v` is an instance without properties, such as a handle, a promise or a `Map`, which would pass for `{}`. */
+export function isOpaque(v: object): boolean {
+  const prototype: unknown = Object.getPrototypeOf(v);
+  // Not `Object.prototype`: the object may come from another realm.
+  const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
+  return !isPlain && Object.keys(v).length === 0;
+}
+
 /** An options object with only the keys in `allowed`. Undefined and null count as empty. */
 export function options<K extends string>(
   v: unknown,
@@ -281,7 +289,7 @@ export function options<K extends string>(
   allowed: readonly K[],
 ): { readonly [name in K]?: unknown } {
   if (v === undefined || v === null) return {};
-  if (typeof v !== "object" || Array.isArray(v)) {
+  if (typeof v !== "object" || Array.isArray(v) || isOpaque(v)) {
     const found = Array.isArray(v) ? "an array" : describe(v);
     const keys = `{ ${allowed.join(", ")} }`;
     throw new TypeError(`the options of ${call} must be an object, not ${found}: pass ${keys}`);
@@ -412,6 +420,11 @@ export function config(dir: unknown, v: unknown): object {
 
 /** A real driver ignores options that it does not know, so it would not report one of the node. */
 export function refuseNodeOptions(driverOptions: object | undefined): void {
+  if (typeof driverOptions === "object" && driverOptions !== null && isOpaque(driverOptions)) {
+    throw new TypeError(
+      `the options must be an object, not ${describe(driverOptions)}: pass an open database as the first argument`,
+    );
+  }
   const misplaced = Object.entries(driverOptions ?? {})
     .filter(([name, value]) => value !== undefined && name !== "consistency")
     .map(([name]) => name)

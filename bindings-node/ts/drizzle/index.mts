@@ -3,7 +3,8 @@
 import type * as orm from "drizzle-orm";
 import type * as core from "drizzle-orm/sqlite-core";
 import type { SqliteRemoteDatabase } from "drizzle-orm/sqlite-proxy";
-import type { Database } from "../database.js";
+import * as check from "../arguments.js";
+import { Database } from "../database.js";
 import { watchQuery } from "../live-query.js";
 import type { Subscription, SubscriptionOptions } from "../subscription.js";
 import { SessionPool } from "../pool.js";
@@ -58,6 +59,9 @@ export function drizzle<
   // Other keys are Drizzle's, and depend on its version. This one would silently be ignored.
   if ("database" in config) {
     throw new TypeError("drizzle has no option 'database': pass await node.database(name) instead");
+  }
+  if (check.isOpaque(config) || Object.values(config).some((it) => it instanceof Database)) {
+    throw new TypeError("drizzle takes one database, as its first argument, and then options");
   }
   const pool =
     (!config.session && defaultPools.get(database)) || new SessionPool(database, config.session);

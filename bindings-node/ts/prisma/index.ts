@@ -119,10 +119,18 @@ export class PrismaQuorumlite {
         `database must be an open node or database, not ${check.describe(o.database)}`,
       );
     }
+    if (o.node instanceof Database) {
+      throw new TypeError(
+        "'node' takes the options of open: pass an open node or database as 'database', without 'dir'",
+      );
+    }
     if (o.database && (o.dir !== undefined || o.node !== undefined)) {
       throw new TypeError("the database is already open: omit 'dir' and 'node'");
     }
     this.#source = o.database ?? check.directory(o.dir);
+    // Copying the options later would hide that they are something else, such as a promise.
+    if (typeof this.#source === "string") check.openOptions(this.#source, o.node);
+    check.sessionOptions(o.session, "session");
     this.#options = config.node;
     this.#session = config.session;
     const asLibsql = check.boolean(o.libsqlErrors ?? false, "libsqlErrors");
