@@ -59,6 +59,6 @@ impl NativeQueuedWrite {
     #[getter]
     fn done(&self, py: Python<'_>) -> PyResult<bool> {
         let (_call, write) = self.0.begin(py)?;
-        Ok(write.outcome().is_some())
+        Ok(write.is_done())
     }
 }

@@ -45,7 +45,9 @@ export class DatabaseVerbs extends Handle {
   }
 
   /**
-   * Waits until every write queued so far for this database has succeeded or failed.
+   * Waits until every write queued so far for this database has finished. If some have failed
+   * and nobody has waited for those, this fails once, with their number and the first one's
+   * error.
    *
    * @throws {@link QuorumliteError} `Timeout` (`TIMEOUT`) if some are still pending, which does
    * not cancel them; `Closed`.

@@ -3,6 +3,7 @@
 
 mod open;
 mod read;
+mod write_failures;
 pub(crate) mod write_queue;
 mod writes;
 

@@ -24,6 +24,8 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
+use super::write_failures::{Waiters, WriteFailures};
+
 /// The queue's capacity in writes. Further writes wait for admission.
 const CAPACITY: usize = 16_384;
 /// The capacity in bytes. A single write may exceed it.
@@ -50,25 +52,34 @@ pub(crate) trait GroupSender: Send + Sync + 'static {
 #[derive(Clone)]
 pub struct QueuedWrite {
     outcome: watch::Receiver<Outcome>,
+    waiters: Waiters,
 }
 
 impl QueuedWrite {
     /// Waits until the write is durable on a majority and applied, and returns its result. It can
-    /// be called repeatedly.
+    /// be called repeatedly. `flush` and `close` do not report an error that this returns.
     ///
     /// # Errors
     /// As [`Database::execute`](crate::Database::execute), but the write is retried without a timeout.
     /// `Closed` or `STOPPED_MAYBE_APPLIED` if the node closes or stops first.
     pub async fn wait(&self) -> Result<ExecuteResult> {
-        match self.outcome.clone().wait_for(Option::is_some).await {
+        let waiter = self.waiters.enter();
+        let result = match self.outcome.clone().wait_for(Option::is_some).await {
             Ok(outcome) => outcome.clone().unwrap_or_else(|| Err(Error::closed())),
             Err(_) => Err(stopped_maybe_applied(&Error::closed())),
-        }
+        };
+        waiter.finish();
+        result
     }
 
-    /// The write's result, if it is already known.
+    /// The write's result, if it is already known. Getting it counts as waiting for it.
     pub fn outcome(&self) -> Option<Result<ExecuteResult>> {
-        self.outcome.borrow().clone()
+        self.outcome.borrow().clone().inspect(|_| self.waiters.enter().finish())
+    }
+
+    /// Whether the write has a result.
+    pub fn is_done(&self) -> bool {
+        self.outcome.borrow().is_some()
     }
 }
 
@@ -86,6 +97,7 @@ pub(crate) struct WriteQueues {
     is_closed: Mutex<bool>,
     /// The error for writes lost on closing.
     loss: Mutex<Option<Error>>,
+    failures: Arc<WriteFailures>,
 }
 
 impl WriteQueues {
@@ -101,12 +113,19 @@ impl WriteQueues {
         if *is_closed {
             return Err(Error::closed());
         }
-        Ok(self.all.get(database, WriteQueue::default).enter(database, write, sender, runtime))
+        Ok(self.queue_of(database).enter(database, write, sender, runtime))
     }
 
-    /// Waits until every write that is queued for `database` now has its result.
+    /// Waits until every write that is queued for `database` now has its result, and reports the
+    /// failures that nobody has waited for.
     pub(crate) async fn flush(&self, database: &str, deadline: Instant) -> Result<()> {
-        self.all.get(database, WriteQueue::default).flush(deadline).await
+        self.queue_of(database).flush(deadline).await?;
+        self.failures.report(database)
+    }
+
+    fn queue_of(&self, database: &str) -> Arc<WriteQueue> {
+        let new = || WriteQueue { failures: self.failures.clone(), ..WriteQueue::default() };
+        self.all.get(database, new)
     }
 
     /// Rejects new writes and waits a limited time for admitted ones.
@@ -122,9 +141,15 @@ impl WriteQueues {
         }
     }
 
-    /// Returns the error for writes lost on closing, once.
+    /// Returns, once, the error for writes that were lost on closing or have failed unnoticed.
     pub(crate) fn take_loss(&self) -> Option<Error> {
-        self.loss.lock().take()
+        let failure = self.failures.report_all().err();
+        match (self.loss.lock().take(), failure) {
+            (Some(loss), Some(failure)) => {
+                Some(loss.with_advice(format_args!("before that, {}", failure.message())))
+            }
+            (loss, failure) => loss.or(failure),
+        }
     }
 }
 
@@ -136,6 +161,7 @@ struct WriteQueue {
     settled: watch::Sender<u64>,
     /// Cancelled when closing stops waiting for the group in flight.
     abandoned: CancellationToken,
+    failures: Arc<WriteFailures>,
 }
 
 #[derive(Default)]
@@ -158,6 +184,7 @@ struct Waiting {
     number: u64,
     write: Write,
     outcome: watch::Sender<Outcome>,
+    waiters: Waiters,
     /// Notified on admission.
     entered: Option<oneshot::Sender<()>>,
 }
@@ -179,11 +206,13 @@ impl WriteQueue {
     ) -> PendingAdmission {
         let (outcome, receiver) = watch::channel(None);
         let (notify, entered) = oneshot::channel();
+        let waiters = Waiters::default();
+        let queued = QueuedWrite { outcome: receiver, waiters: waiters.clone() };
         let mut state = self.state.lock();
 
         let number = state.next_number;
         state.next_number += 1;
-        state.waiting.push_back(Waiting { number, write, outcome, entered: Some(notify) });
+        state.waiting.push_back(Waiting { number, write, outcome, waiters, entered: Some(notify) });
         state.let_in();
         if !state.running {
             state.running = true;
@@ -194,7 +223,7 @@ impl WriteQueue {
         }
         drop(state);
         let slot = QueueSlot { queue: self.clone(), number: Some(number) };
-        PendingAdmission { write: QueuedWrite { outcome: receiver }, entered, slot }
+        PendingAdmission { write: queued, entered, slot }
     }
 
     /// Waits until every write that is queued now has its result.
@@ -321,8 +350,10 @@ impl WriteQueue {
                 group
             };
             let size: usize = group.iter().map(Waiting::size).sum();
-            let (writes, outcomes): (Vec<_>, Vec<_>) =
-                group.into_iter().map(|waiting| (waiting.write, waiting.outcome)).unzip();
+            let (writes, outcomes): (Vec<_>, Vec<_>) = group
+                .into_iter()
+                .map(|waiting| (waiting.write, (waiting.outcome, waiting.waiters)))
+                .unzip();
             let results = tokio::select! {
                 biased;
                 results = sender.send_group(database, writes, env::now() + FOREVER) => results,
@@ -330,8 +361,15 @@ impl WriteQueue {
                     vec![Err(stopped_maybe_applied(&Error::closed())); outcomes.len()]
                 }
             };
-            for (outcome, result) in outcomes.iter().zip(results) {
-                settle(outcome, only_result(result));
+            for ((outcome, waiters), result) in outcomes.iter().zip(results) {
+                let result = only_result(result);
+                // Closing reports the writes that it has abandoned.
+                if let Err(error) = &result
+                    && !self.abandoned.is_cancelled()
+                {
+                    self.failures.add(database, error.clone(), waiters.clone());
+                }
+                settle(outcome, result);
             }
             let mut state = self.state.lock();
             state.sent = None;

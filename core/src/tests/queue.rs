@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use crate::tests::{TEST_TIMEOUT, close, cluster};
 use crate::{Config, ErrorKind, Node, Statement, WriteOptions, params};
 
@@ -34,7 +36,8 @@ async fn queued_writes_keep_their_order_and_fail_independently() {
                 }
             }
         }
-        node.flush(None).await.unwrap();
+        let reported = node.flush(None).await.unwrap_err();
+        assert!(reported.message().starts_with("30 enqueued writes have failed"), "{reported}");
         let mut failed = Vec::new();
         let mut last = 0;
         for write in &writes {
@@ -53,6 +56,35 @@ async fn queued_writes_keep_their_order_and_fail_independently() {
         assert_eq!(values(node).await, (0..from + 1000).collect::<Vec<_>>());
     }
     close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failures_that_nobody_waits_for_are_reported_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = single_node(&dir).await;
+    let other = node.create_database("other", None).await.unwrap();
+    for _ in 0..11 {
+        node.enqueue(INSERT, params![1]).await.unwrap();
+    }
+    node.enqueue(INSERT, params![1]).await.unwrap().wait().await.unwrap_err();
+    other.flush(None).await.unwrap();
+    let reported = node.flush(None).await.unwrap_err();
+    assert_eq!(reported.code().as_str(), "SQLITE_CONSTRAINT_UNIQUE");
+    assert!(reported.message().starts_with("10 enqueued writes have failed"), "{reported}");
+    node.flush(None).await.unwrap();
+
+    // A caller that has given up waiting learns nothing.
+    let held = node.core_for_test().consensus.system_database().pause_apply();
+    node.enqueue(INSERT, params![2]).await.unwrap();
+    let duplicate = node.enqueue(INSERT, params![2]).await.unwrap();
+    assert!(duplicate.wait().now_or_never().is_none());
+    drop(held);
+    node.flush(None).await.unwrap_err();
+
+    other.enqueue(INSERT, params![1]).await.unwrap();
+    let reported = node.close().await.unwrap_err();
+    assert!(reported.message().contains("no such table"), "{reported}");
+    node.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

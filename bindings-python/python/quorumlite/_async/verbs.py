@@ -47,7 +47,9 @@ class AsyncDatabaseVerbs(Handle[_quorumlite.NativeNode]):
         return [*map(_generated.make_feed_info, result)]
 
     async def flush(self, timeout: float | None = None) -> None:
-        """Waits until every write queued so far for this database has succeeded or failed.
+        """Waits until every write queued so far for this database has finished. If some have
+        failed and nobody has waited for those, this fails once, with their number and the first
+        one's error.
 
         Durations are in seconds.
 

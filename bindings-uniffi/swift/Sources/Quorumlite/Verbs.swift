@@ -375,7 +375,9 @@ extension Database {
         try await detachable({ [native] in try await native.feeds() }).map { FeedInfo($0) }
     }
 
-    /// Waits until every write queued so far for this database has succeeded or failed.
+    /// Waits until every write queued so far for this database has finished. If some have
+    /// failed and nobody has waited for those, this fails once, with their number and the first
+    /// one's error.
     ///
     /// Durations are in seconds.
     ///

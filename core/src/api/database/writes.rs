@@ -221,7 +221,7 @@ impl Database {
     /// independently. Each is applied exactly once, in call order, and is retried across failovers.
     ///
     /// The queue is in memory: unsent writes are lost if the process exits, and reads do not see
-    /// them. Failures that no caller waits for are logged.
+    /// them. The next `flush` or `close` reports the failures that no caller has waited for.
     ///
     /// This waits while the queue holds 16,384 writes or 16 MiB.
     ///
@@ -264,7 +264,8 @@ impl Database {
         async move { entering?.admitted(deadline).await }
     }
 
-    /// Waits until every write queued so far for this database has succeeded or failed.
+    /// Waits until every write queued so far for this database has finished. If some have failed
+    /// and nobody has waited for those, this fails once, with their number and the first one's error.
     ///
     /// # Errors
     /// `Timeout` (`TIMEOUT`) if some are still pending, which does not cancel them; `Closed`.

@@ -212,8 +212,9 @@ public open class AsyncDatabase(private val database: Database) {
         calls.promise { database.feeds() }
 
     /**
-     * Waits until every write queued so far for this database has succeeded or failed. See
-     * [Database.flush].
+     * Waits until every write queued so far for this database has finished. If some have failed
+     * and nobody has waited for those, this fails once, with their number and the first one's
+     * error. See [Database.flush].
      */
     @JvmOverloads
     public fun flush(timeout: Duration? = null): CompletableFuture<Void?> =
