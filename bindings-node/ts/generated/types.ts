@@ -183,13 +183,14 @@ export interface NodeOptions {
   /** Additional host names under which clients reach the HTTP server, such as that of a proxy. */
   httpHosts?: readonly string[] | undefined;
   /**
-   * Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are stored,
-   * instead of converting them as rqlite does. Default: `false`.
+   * Keeps the HTTP API from converting values under `rqliteDefaults`. Without that option, it
+   * converts none.
    */
   httpStoredValues?: boolean | undefined;
   /**
    * Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
-   * statements of this handle and of its HTTP server. Default: `false`.
+   * statements of this handle and of its HTTP server. That server also converts dates, booleans
+   * and hex literals as rqlite does. Default: `false`.
    */
   rqliteDefaults?: boolean | undefined;
   /**

@@ -143,11 +143,12 @@ class Options(TypedDict, total=False):
     """Additional host names under which clients reach the HTTP server, such as that of a
     proxy."""
     http_stored_values: bool
-    """Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
-    stored, instead of converting them as rqlite does."""
+    """Keeps the HTTP API from converting values under ``rqlite_defaults``. Without that option,
+    it converts none."""
     rqlite_defaults: bool
     """Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
-    statements of this handle and of its HTTP server."""
+    statements of this handle and of its HTTP server. That server also converts dates, booleans
+    and hex literals as rqlite does."""
     secure_delete: bool
     """Overwrites deleted data with zeros, like ``PRAGMA secure_delete``, in the statements of
     this handle and of its HTTP server. A driver's connection needs that PRAGMA instead."""
@@ -291,10 +292,11 @@ _ARGUMENTS = """
             ``https://app.example.com``. By default only the console may.
         http_hosts: Additional host names under which clients reach the HTTP server, such as
             that of a proxy.
-        http_stored_values: Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP
-            columns as they are stored, instead of converting them as rqlite does.
+        http_stored_values: Keeps the HTTP API from converting values under ``rqlite_defaults``.
+            Without that option, it converts none.
         rqlite_defaults: Turns foreign keys off and accepts strings in double quotes, as rqlite
-            does, in the statements of this handle and of its HTTP server.
+            does, in the statements of this handle and of its HTTP server. That server also
+            converts dates, booleans and hex literals as rqlite does.
         secure_delete: Overwrites deleted data with zeros, like ``PRAGMA secure_delete``, in the
             statements of this handle and of its HTTP server. A driver's connection needs that
             PRAGMA instead.

@@ -110,12 +110,13 @@ pub struct Flags {
     /// proxy.
     #[arg(long, value_delimiter = ',', hide_short_help = true)]
     pub http_hosts: Option<Vec<String>>,
-    /// Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
-    /// stored, instead of converting them as rqlite does.
+    /// Keeps the HTTP API from converting values under `rqlite_defaults`. Without that option,
+    /// it converts none.
     #[arg(long, hide_short_help = true)]
     pub http_stored_values: bool,
     /// Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
-    /// statements of this handle and of its HTTP server.
+    /// statements of this handle and of its HTTP server. That server also converts dates,
+    /// booleans and hex literals as rqlite does.
     #[arg(long, hide_short_help = true)]
     pub rqlite_defaults: bool,
     /// Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of

@@ -27,7 +27,7 @@ pub(super) async fn start(
     // Bind first, so that invalid options fail before the node joins or bootstraps a cluster.
     let member = config.advertise.as_deref().or(config.listen.as_deref());
     let http = match config.http_bind_address() {
-        Some(address) => Some(BoundServer::bind(&address, config.http.clone(), member).await?),
+        Some(address) => Some(BoundServer::bind(&address, config.http_options(), member).await?),
         None => None,
     };
     let url = http.as_ref().map(|http| http.url.clone());

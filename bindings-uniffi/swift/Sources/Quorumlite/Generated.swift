@@ -250,11 +250,12 @@ public struct Config: Sendable, Hashable {
     /// Additional host names under which clients reach the HTTP server, such as that of a
     /// proxy.
     public var httpHosts: [String]
-    /// Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
-    /// stored, instead of converting them as rqlite does.
+    /// Keeps the HTTP API from converting values under `rqliteDefaults`. Without that option,
+    /// it converts none.
     public var httpStoredValues: Bool
     /// Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
-    /// statements of this handle and of its HTTP server.
+    /// statements of this handle and of its HTTP server. That server also converts dates,
+    /// booleans and hex literals as rqlite does.
     public var rqliteDefaults: Bool
     /// Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of
     /// this handle and of its HTTP server. A driver's connection needs that PRAGMA instead.

@@ -371,15 +371,16 @@ impl Config {
         self
     }
 
-    /// Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are stored,
-    /// instead of converting them as rqlite does.
+    /// Keeps the HTTP API from converting values under `rqlite_defaults`. Without that option, it
+    /// converts none.
     pub fn http_stored_values(mut self, stored: bool) -> Self {
         self.http.stored_values = stored;
         self
     }
 
     /// Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
-    /// statements of this handle and of its HTTP server.
+    /// statements of this handle and of its HTTP server. That server also converts dates, booleans
+    /// and hex literals as rqlite does.
     pub fn rqlite_defaults(mut self, enabled: bool) -> Self {
         self.rqlite_defaults = enabled;
         self
@@ -612,6 +613,13 @@ impl Config {
     pub fn client_only(mut self, client_only: bool) -> Self {
         self.client_only = client_only;
         self
+    }
+
+    /// The options of the HTTP server, with the effect of `rqlite_defaults`.
+    #[doc(hidden)]
+    pub fn http_options(&self) -> HttpOptions {
+        let stored_values = self.http.stored_values || !self.rqlite_defaults;
+        HttpOptions { stored_values, ..self.http.clone() }
     }
 
     /// The settings that these options give to statements.

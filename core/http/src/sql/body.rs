@@ -14,6 +14,7 @@ use quorumlite::Value;
 use serde_json::value::RawValue;
 
 use super::parameters::Arguments;
+use super::values::Encoder;
 use crate::error::ApiError;
 use crate::flags::Flags;
 
@@ -74,9 +75,9 @@ fn is_plain_text(content_type: &HeaderValue) -> bool {
 }
 
 impl Source {
-    /// With the URL's flag `exact`, a value may be tagged with its type, as in `{"integer":"1"}`,
-    /// and a string is always TEXT. Without it, a string such as `x'00ff'` is a BLOB.
-    pub fn parse(&self, exact: bool) -> Result<Vec<Element>, ApiError> {
+    /// With the URL's flag `exact`, a value may be tagged with its type, as in `{"integer":"1"}`.
+    /// A string is TEXT, except that rqlite's conversions make one such as `x'00ff'` a BLOB.
+    pub fn parse(&self, encoder: Encoder) -> Result<Vec<Element>, ApiError> {
         let text = std::str::from_utf8(&self.bytes)
             .map_err(|_| ApiError::bad_request("the body is not UTF-8"))?;
         if self.is_text {
@@ -86,11 +87,11 @@ impl Source {
         if elements.len() > MAX_STATEMENTS {
             return Err(too_large());
         }
-        elements.into_iter().map(|json| element(json.get(), exact)).collect()
+        elements.into_iter().map(|json| element(json.get(), encoder)).collect()
     }
 }
 
-fn element(json: &str, exact: bool) -> Result<Element, ApiError> {
+fn element(json: &str, encoder: Encoder) -> Result<Element, ApiError> {
     let mut arguments = Arguments::default();
     if !json.starts_with('[') {
         return Ok(Element { sql: string(json)?, arguments });
@@ -99,27 +100,28 @@ fn element(json: &str, exact: bool) -> Result<Element, ApiError> {
     let mut items = items.into_iter().map(RawValue::get);
     let sql = string(items.next().ok_or_else(|| ApiError::bad_request("an element has no SQL"))?)?;
     for item in items {
-        if !item.starts_with('{') || (exact && tagged(item).is_some()) {
-            arguments.positional.push_back(value(item, exact)?);
+        if !item.starts_with('{') || (encoder.exact && tagged(item).is_some()) {
+            arguments.positional.push_back(value(item, encoder)?);
             continue;
         }
         let named: BTreeMap<String, &RawValue> =
             serde_json::from_str(item).map_err(invalid_json)?;
         for (name, json) in named {
-            arguments.named.insert(name, value(json.get(), exact)?);
+            arguments.named.insert(name, value(json.get(), encoder)?);
         }
     }
     Ok(Element { sql, arguments })
 }
 
-fn value(json: &str, exact: bool) -> Result<Value, ApiError> {
+fn value(json: &str, Encoder { exact, as_rqlite, .. }: Encoder) -> Result<Value, ApiError> {
     let value = match json.as_bytes() {
         b"null" => Some(Value::Null),
         b"true" => Some(Value::Integer(1)),
         b"false" => Some(Value::Integer(0)),
         [b'"', ..] => {
             let text = string(json)?;
-            Some(hex_literal(&text).filter(|_| !exact).map_or(Value::Text(text), Value::Blob))
+            let blob = hex_literal(&text).filter(|_| as_rqlite && !exact);
+            Some(blob.map_or(Value::Text(text), Value::Blob))
         }
         [b'[', ..] => serde_json::from_str(json).ok().map(Value::Blob),
         [b'{', ..] => tagged(json).filter(|_| exact).and_then(|(tag, text)| match tag {

@@ -14,7 +14,8 @@ const FRAGMENTS: &str = "SELECT |INSERT |PRAGMA |WITH |CREATE |TEMP |TRIGGER |BE
 const ARGUMENTS: &str = r#"1|-0|1e999|null|true|"x'0'"|"x'"|"x'é'"|"\ud800"|[]|[1,2]|[256]|[[1]]|{}|{"a":1}|{"a":{"real":"1"}}|{"blob":"*"}|{"integer":"1"}"#;
 
 fn plan(bytes: Vec<u8>, is_text: bool, exact: bool, read_only: bool) -> Result<Plan, ApiError> {
-    Plan::new(Source { bytes: bytes.into(), is_text }.parse(exact)?, read_only)
+    let encoder = Encoder { exact, as_rqlite: true, ..Encoder::default() };
+    Plan::new(Source { bytes: bytes.into(), is_text }.parse(encoder)?, read_only)
 }
 
 fn some_of(choices: &'static str, max: usize) -> impl Strategy<Value = Vec<&'static str>> {

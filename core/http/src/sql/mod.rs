@@ -23,6 +23,7 @@ use quorumlite::{Consistency, Error};
 use self::body::Input;
 use self::options::{Endpoint, Options};
 use self::plan::Plan;
+use self::values::Encoder;
 use self::values::write_string;
 use crate::error::ApiError;
 use crate::flags::Flags;
@@ -68,7 +69,7 @@ pub async fn rewrite(flags: Flags, input: Input) -> Result<Response, ApiError> {
     }
     offload(source.bytes.len(), move || {
         let mut json = br#"{"results":["#.to_vec();
-        for (i, element) in source.parse(false)?.iter().enumerate() {
+        for (i, element) in source.parse(Encoder::default())?.iter().enumerate() {
             if i > 0 {
                 json.push(b',');
             }
@@ -95,10 +96,10 @@ async fn serve(
     }
     let options = Options::new(endpoint, &state, &flags, input.key.as_ref())?;
     let source = input.source(&flags);
-    let exact = options.format.encoder.exact;
+    let encoder = options.format.encoder;
     // rqlite's clients send an empty list to wait for earlier queued writes.
     let may_be_empty = options.queue && flags.has("wait");
-    let plan = offload(source.bytes.len(), move || match source.parse(exact)? {
+    let plan = offload(source.bytes.len(), move || match source.parse(encoder)? {
         elements if elements.is_empty() && !may_be_empty => {
             Err(ApiError::bad_request("no statements"))
         }

@@ -5,15 +5,19 @@ use quorumlite::Statement;
 pub use super::body::Input;
 use super::offload;
 use super::plan::Plan;
+use super::values::Encoder;
 use crate::error::ApiError;
 use crate::flags::Flags;
 
 /// The statement of a request in any form that `/db/query` accepts.
-pub async fn single_statement(input: Input, flags: &Flags) -> Result<Statement, ApiError> {
+pub async fn single_statement(
+    input: Input,
+    flags: &Flags,
+    encoder: Encoder,
+) -> Result<Statement, ApiError> {
     let source = input.source(flags);
-    let exact = flags.has("exact");
     offload(source.bytes.len(), move || {
-        let mut plan = Plan::new(source.parse(exact)?, true)?;
+        let mut plan = Plan::new(source.parse(encoder)?, true)?;
         match (plan.refusal, plan.steps.pop()) {
             (Some(refusal), _) => Err(refusal.into()),
             (None, Some((_, statement))) if plan.steps.is_empty() => Ok(statement),

@@ -18,8 +18,9 @@ pub struct Encoder {
     pub exact: bool,
     /// Blobs are arrays of bytes instead of base64.
     pub blob_array: bool,
-    /// Boolean and date columns are not converted.
-    pub stored_values: bool,
+    /// Applies rqlite's conversions, which cannot be undone: of boolean and date columns, of whole
+    /// REALs, and of parameters such as `x'00ff'`.
+    pub as_rqlite: bool,
 }
 
 /// The conversion that rqlite applies to a column because of its declared type.
@@ -49,7 +50,7 @@ impl Encoder {
         Encoder {
             exact: flags.has("exact"),
             blob_array: flags.has("blob_array"),
-            stored_values: options.stored_values,
+            as_rqlite: !options.stored_values,
         }
     }
 
@@ -58,7 +59,7 @@ impl Encoder {
         if self.exact {
             return write_exact(out, value);
         }
-        let conversion = if self.stored_values { Conversion::None } else { conversion };
+        let conversion = if self.as_rqlite { conversion } else { Conversion::None };
         if conversion == Conversion::Date
             && let Some(date) = dates::to_rfc3339(value)
         {
@@ -70,7 +71,13 @@ impl Encoder {
                 write_display(out, *bit == 1)
             }
             Value::Integer(integer) => write_display(out, integer),
-            Value::Real(real) => write_real(out, *real),
+            Value::Real(real) => {
+                write_real(out, *real);
+                // rqlite omits the fraction, and typed clients may decode such a value as an integer.
+                if self.as_rqlite && out.ends_with(b".0") {
+                    out.truncate(out.len() - 2);
+                }
+            }
             Value::Text(text) => write_string(out, text),
             Value::Blob(blob) if self.blob_array => _ = serde_json::to_writer(out, blob),
             Value::Blob(blob) => {
@@ -103,13 +110,7 @@ pub(super) fn write_real(out: &mut Vec<u8>, real: f64) {
         // JSON has no infinity, but most parsers round these numbers to it.
         f64::INFINITY => out.extend_from_slice(b"9e999"),
         f64::NEG_INFINITY => out.extend_from_slice(b"-9e999"),
-        _ => {
-            _ = serde_json::to_writer(&mut *out, &real);
-            // rqlite omits the fraction, and typed clients may decode such a value as an integer.
-            if out.ends_with(b".0") {
-                out.truncate(out.len() - 2);
-            }
-        }
+        _ => _ = serde_json::to_writer(out, &real),
     }
 }
 

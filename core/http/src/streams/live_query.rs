@@ -31,7 +31,7 @@ pub async fn watch(
     let encoder = Encoder::new(&flags, &state.options);
     let max_rows = flags.count("max_rows")?.unwrap_or(usize::MAX);
     let mut known_id = sse::last_event_id(&headers)?.map(str::to_owned);
-    let statement = single_statement(input, &flags).await?;
+    let statement = single_statement(input, &flags, encoder).await?;
 
     let node = databases::choose(&state, &flags).await?;
     let results = node.watch(statement.sql, statement.params).await?;

@@ -233,6 +233,25 @@ async fn large_results_are_streamed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_rqlite_defaults_convert_values() {
+    let stored = json!(["x'41'", 157_766_400_000_i64, 1, 2.0]);
+    let converted = json!(["QQ==", "6969-06-02T00:00:00Z", true, 2]);
+    for (rqlite_defaults, stored_values, expected) in
+        [(false, false, &stored), (true, false, &converted), (true, true, &stored)]
+    {
+        let server = Server::with(|config| {
+            config.rqlite_defaults(rqlite_defaults).http_stored_values(stored_values)
+        })
+        .await;
+        let sql = "CREATE TABLE u(a, b TIMESTAMP, c BOOLEAN, d REAL); \
+                   INSERT INTO u VALUES (?, ?, ?, ?); SELECT * FROM u";
+        let body = json!([[sql, stored[0], stored[1], stored[2], stored[3]]]);
+        assert_eq!(&results(&server, "/db/request", body).await[0]["values"][0], expected);
+        server.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn exact_returns_stored_values_for_each_statement() {
     let server = Server::start().await;
     let row = json!([{"integer": "1"}, "2031-03-04", {"real": "1.0"}, {"blob": "AP8="}, "x'00'"]);

@@ -35,6 +35,7 @@ impl Console {
         let options = HttpOptions {
             address: Some(address.clone()),
             token: Some(token.clone()),
+            stored_values: true,
             ..HttpOptions::default()
         };
         let server = BoundServer::bind(&address, options, None).await?;

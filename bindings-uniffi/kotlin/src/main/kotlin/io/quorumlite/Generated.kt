@@ -251,13 +251,14 @@ public data class Config(
      */
     val httpHosts: List<String> = emptyList(),
     /**
-     * Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
-     * stored, instead of converting them as rqlite does.
+     * Keeps the HTTP API from converting values under `rqliteDefaults`. Without that option, it
+     * converts none.
      */
     val httpStoredValues: Boolean = false,
     /**
      * Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
-     * statements of this handle and of its HTTP server.
+     * statements of this handle and of its HTTP server. That server also converts dates,
+     * booleans and hex literals as rqlite does.
      */
     val rqliteDefaults: Boolean = false,
     /**

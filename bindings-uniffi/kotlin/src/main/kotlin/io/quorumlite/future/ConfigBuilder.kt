@@ -243,15 +243,16 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(httpHosts = value.toList()) }
 
     /**
-     * Makes the HTTP API return BOOLEAN, DATE, DATETIME and TIMESTAMP columns as they are
-     * stored, instead of converting them as rqlite does.
+     * Keeps the HTTP API from converting values under `rqliteDefaults`. Without that option, it
+     * converts none.
      */
     public fun httpStoredValues(value: Boolean): ConfigBuilder =
         apply { config = config.copy(httpStoredValues = value) }
 
     /**
      * Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
-     * statements of this handle and of its HTTP server.
+     * statements of this handle and of its HTTP server. That server also converts dates,
+     * booleans and hex literals as rqlite does.
      */
     public fun rqliteDefaults(value: Boolean): ConfigBuilder =
         apply { config = config.copy(rqliteDefaults = value) }
