@@ -7,6 +7,7 @@ mod backup;
 mod config;
 mod convert;
 mod databases;
+mod dates;
 mod directory;
 mod driver;
 mod events;

@@ -1,8 +1,10 @@
 //! Forwards the core's log records to JavaScript.
 
-use napi::Result;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
 use napi::bindgen_prelude::Function;
-use napi::threadsafe_function::ThreadsafeFunctionCallMode;
+use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
+use napi::{Result, Status};
 use napi_derive::napi;
 use quorumlite::host;
 
@@ -30,22 +32,66 @@ impl From<host::LogRecord> for NativeLogRecord {
     }
 }
 
-/// Has `callback` called with lists of records, which does not keep the process alive.
-#[napi]
-pub fn start_logging(
-    level: String,
-    callback: Function<'_, Vec<NativeLogRecord>, ()>,
-) -> Result<Call> {
-    let emit = callback
-        .build_threadsafe_function::<Vec<NativeLogRecord>>()
+/// Tells an environment that there are records. It does not keep the process alive.
+type Notify = ThreadsafeFunction<(), (), (), Status, false, true, 1>;
+
+/// The records that have left the core's queue, and that no environment has taken yet.
+static ANNOUNCED: Mutex<Vec<host::LogRecord>> = Mutex::new(Vec::new());
+/// The environments that have opened a node. The first that has not ended prints the warnings.
+static PRINTERS: Mutex<Vec<Arc<Notify>>> = Mutex::new(Vec::new());
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn notifier(callback: Function<'_, (), ()>) -> Result<Notify> {
+    callback
+        .build_threadsafe_function::<()>()
         .weak::<true>()
         .callee_handled::<false>()
         .max_queue_size::<1>()
-        .build()?;
-    // The logging thread waits for the event loop. The core bounds the backlog.
-    let sink = move |records: Vec<host::LogRecord>| {
-        let records = records.into_iter().map(NativeLogRecord::from).collect();
-        emit.call(records, ThreadsafeFunctionCallMode::Blocking);
+        .build()
+}
+
+/// Waits for the event loop, so that the core bounds the backlog. Returns whether it still runs.
+fn announce(notify: &Notify) -> bool {
+    notify.call((), ThreadsafeFunctionCallMode::Blocking) == Status::Ok
+}
+
+/// Has `callback` called whenever there are records at `level` or above to take.
+#[napi]
+pub fn start_logging(level: String, callback: Function<'_, (), ()>) -> Result<Call> {
+    let notify = notifier(callback)?;
+    let sink = move |records| {
+        lock(&ANNOUNCED).extend(records);
+        if !announce(&notify) {
+            lock(&ANNOUNCED).clear();
+        }
     };
     Ok(Call::now(|| host::start_logging(&level, sink)))
+}
+
+/// As `start_logging` for warnings and errors, unless the application has called that.
+#[napi]
+pub fn start_default_logging(callback: Function<'_, (), ()>) -> Result<Call> {
+    lock(&PRINTERS).push(Arc::new(notifier(callback)?));
+    let first_printer = || lock(&PRINTERS).first().cloned();
+    let sink = move |records| {
+        lock(&ANNOUNCED).extend(records);
+        while let Some(printer) = first_printer() {
+            if announce(&printer) {
+                return;
+            }
+            lock(&PRINTERS).remove(0);
+        }
+        lock(&ANNOUNCED).clear();
+    };
+    Ok(Call::now(|| host::start_default_logging(sink)))
+}
+
+/// Removes and returns the records that wait.
+#[napi]
+pub fn take_log_records() -> Vec<NativeLogRecord> {
+    let announced = std::mem::take(&mut *lock(&ANNOUNCED));
+    announced.into_iter().chain(host::take_log_records()).map(NativeLogRecord::from).collect()
 }

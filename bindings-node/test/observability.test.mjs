@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { EventStream, open, startLogging } from "quorumlite";
@@ -41,6 +42,22 @@ test("status and metrics", async (t) => {
   assert.equal(status.members[0].snapshot, null);
   const name = `quorumlite_writes_total{node="${status.nodeId}"} 1\n`;
   assert.ok(node.metricsText().includes(name), node.metricsText());
+});
+
+test("warnings reach the console by default, even just before exit", async (t) => {
+  const source = `
+    import { open, startLogging } from "quorumlite";
+    if (process.argv[2]) startLogging(process.argv[2]);
+    const [dir] = process.argv.slice(1);
+    await open(dir, { importFile: dir + ".sql" });
+    process.exit();`;
+  const warnings = async (...level) => {
+    const dir = join(directory(t), "n");
+    writeFileSync(`${dir}.sql`, "CREATE TABLE a(id PRIMARY KEY); CREATE TABLE b(a REFERENCES a);");
+    return (await program(source, [dir, ...level])).stderr;
+  };
+  assert.match(await warnings(), /^quorumlite.*foreign keys of b/);
+  assert.equal(await warnings("off"), "");
 });
 
 test("log records reach the callback", async (t) => {

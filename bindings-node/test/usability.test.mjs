@@ -7,7 +7,7 @@ import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } fro
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
-import { open, real, sql } from "quorumlite";
+import { open, real, sql, toDate } from "quorumlite";
 import { TSC } from "../scripts/platform.mjs";
 import { PACKAGE, SLOW, directory, freeAddresses, program, run, standalone } from "./support.mjs";
 
@@ -185,5 +185,24 @@ test("a Date is stored as the option dates says, by every call that takes parame
     ]) {
       assert.deepEqual(rows, [{ v }]);
     }
+    assert.deepEqual(toDate(v, dates), dates === "seconds" ? new Date(-2000) : date);
   }
+});
+
+test("toDate reads a stored time as UTC in any time zone", async () => {
+  const source = `
+    process.env.TZ = "Asia/Kolkata";
+    const { toDate } = await import("quorumlite");
+    const texts = ["2027-01-04 12:30:00", "2027-01-04 12:30:00.250999", "2027-01-04T13:30+01:00", "2027-01-04"];
+    console.log(JSON.stringify(texts.map((text) => toDate(text))));`;
+  assert.deepEqual(JSON.parse((await program(source)).stdout), [
+    "2027-01-04T12:30:00.000Z",
+    "2027-01-04T12:30:00.250Z",
+    "2027-01-04T12:30:00.000Z",
+    "2027-01-04T00:00:00.000Z",
+  ]);
+  assert.equal(toDate(null), null);
+  for (const text of ["", "2027-02-30", "01/02/2027"])
+    assert.throws(() => toDate(text), RangeError);
+  for (const value of [undefined, 157_766_400]) assert.throws(() => toDate(value), TypeError);
 });

@@ -1,7 +1,8 @@
-/** The stored form of `Date` parameters. SQLite has no date type. */
+/** The stored form of a `Date`. SQLite has no date type. */
 
-import { types } from "node:util";
-import type { Dates } from "./types.js";
+import { inspect, types } from "node:util";
+import { native } from "./native.js";
+import type { Dates, Value } from "./types.js";
 
 /** The value of the option `dates`; undefined and null stay undefined. */
 export function datesOption(v: unknown): Dates | undefined {
@@ -22,6 +23,32 @@ export function storedDate(
   if (dates === undefined) return sqliteTime(new Date(ms).toISOString(), place);
   if (dates === "iso") return new Date(ms).toISOString();
   return BigInt(dates === "ms" ? ms : Math.floor(ms / 1000));
+}
+
+/**
+ * Reads a stored time. Text without an offset is in UTC, as in SQLite, whereas `new Date(text)` would
+ * take it for local time. A number needs its unit, `"ms"` or `"seconds"` since 1970. NULL stays null.
+ *
+ * @throws RangeError If the text is not a time in ISO 8601, or the number is out of range.
+ * @throws TypeError For another type, or a number without a unit.
+ */
+export function toDate(value: string | number | bigint, dates?: Dates): Date;
+export function toDate(value: Value | undefined, dates?: Dates): Date | null;
+export function toDate(value: unknown, dates?: Dates): Date | null {
+  if (value === null) return null;
+  const date = new Date(millisecondsOf(value, dates));
+  if (Number.isNaN(date.getTime())) throw new RangeError(`${inspect(value)} is not a time`);
+  return date;
+}
+
+function millisecondsOf(value: unknown, dates: unknown): number {
+  if (typeof value === "string") return native.parseTime(value) ?? NaN;
+  if (typeof value !== "number" && typeof value !== "bigint") {
+    throw new TypeError(`toDate takes text, a number or null, not ${inspect(value)}`);
+  }
+  if (dates === "ms") return Number(value);
+  if (dates === "seconds") return Number(value) * 1000;
+  throw new TypeError('a number needs its unit: toDate(value, "ms") or toDate(value, "seconds")');
 }
 
 /** The form that all languages store (docs/guides/types.md). */

@@ -18,5 +18,6 @@ export {
   signOut,
   sql,
   startLogging,
+  toDate,
 } from "./index.js";
 export type * from "./index.js";

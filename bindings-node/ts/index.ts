@@ -2,6 +2,7 @@
 
 export type { Change, ChangeOf, Commit, FeedOptions, Webhook } from "./changes.js";
 export { Database } from "./database.js";
+export { toDate } from "./dates.js";
 export { check, recoverLostQuorum, signOut } from "./directory.js";
 export { EventStream } from "./events.js";
 export type { Feed } from "./feed.js";

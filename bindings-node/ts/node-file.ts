@@ -5,6 +5,7 @@ import * as check from "./arguments.js";
 import { type NativeNode, libraryPath, native } from "./native.js";
 import { contextOf } from "./context.js";
 import { Database } from "./database.js";
+import { startDefaultLogging } from "./logging.js";
 import { unwrap } from "./outcome.js";
 import type { Consistency, NodeOptions } from "./types.js";
 
@@ -60,6 +61,7 @@ export class NodeFile {
       this.path = source;
       return;
     } else {
+      startDefaultLogging();
       this.#node = unwrap(native.openShared({ config: check.config(source, options?.node) }));
     }
     const file = native.driverFile(this.#node, consistency);

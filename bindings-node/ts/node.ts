@@ -9,6 +9,7 @@ import { type EventStream, toEvents } from "./events.js";
 import { NodeVerbs } from "./generated/node-verbs.js";
 import * as locks from "./lock.js";
 import type { Lock, LockOptions } from "./lock.js";
+import { startDefaultLogging } from "./logging.js";
 import {
   type CreateDatabaseOptions,
   type MigrateDatabasesOptions,
@@ -53,6 +54,7 @@ import type {
  */
 export async function open(dir: string | URL, options?: OpenOptions): Promise<Node> {
   const { native: checked, dates, signal } = check.openOptions(dir, options);
+  startDefaultLogging();
   const opened = await call(
     signal,
     (cancel) => native.open(checked, cancel),

@@ -67,8 +67,8 @@ impl Calls {
     }
 
     /// Refuses new calls, waits for those in progress until `deadline`, and then lets no thread
-    /// come back. To be called without the GIL.
-    pub(crate) fn end(&self, deadline: Instant) {
+    /// come back. Returns whether all have ended. To be called without the GIL.
+    pub(crate) fn end(&self, deadline: Instant) -> bool {
         let mut state = lock(&self.state);
         state.exiting = Some(thread::current().id());
         while state.inside > 0 {
@@ -83,6 +83,7 @@ impl Calls {
         while state.returning > 0 {
             state = self.none.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
+        state.inside == 0
     }
 
     /// Runs `work`, which needs the GIL, on a thread that does not have it.

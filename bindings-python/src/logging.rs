@@ -3,47 +3,55 @@
 //! Only the core's logging thread takes the GIL, under the rules in `calls.rs`. Threads that log
 //! never wait for it.
 
-use std::mem::ManuallyDrop;
+use std::time::{Duration, Instant};
 
 use pyo3::prelude::*;
-use pyo3::types::PyList;
-use quorumlite::host::LogRecord;
+use quorumlite::host::{self, LogRecord};
 
 use crate::convert;
 use crate::errors::to_py;
 use crate::process::{CallGuard, Process};
 
-/// Has `emit` called with lists of records: level, message, target, node id and log index.
+/// How long slow handlers may delay exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Logs the records at `level` and above.
 #[pyfunction]
 #[pyo3(name = "_start_logging")]
-pub(crate) fn start_logging(
-    py: Python<'_>,
-    level: &Bound<'_, PyAny>,
-    emit: Py<PyAny>,
-) -> PyResult<()> {
+pub(crate) fn start_logging(py: Python<'_>, level: &Bound<'_, PyAny>) -> PyResult<()> {
     let process = Process::current();
     let call = CallGuard::begin(process).map_err(|f| f.into_py(py))?;
     let level = convert::required_text("level", level)?;
-    // Leak it: the logging thread may end when Python objects can no longer be touched.
-    let emit = ManuallyDrop::new(emit);
-    let sink = move |records: Vec<LogRecord>| {
-        // Drop the records once the interpreter is exiting.
-        if let Ok(_call) = CallGuard::begin(process) {
-            process.calls.with_gil(|py| {
-                if let Err(e) = forward_records(py, &emit, records) {
-                    e.write_unraisable(py, None);
-                }
-            });
-        }
-    };
-    let started = call.without_gil(py, || quorumlite::host::start_logging(&level, sink));
+    let started = call.without_gil(py, || host::start_logging(&level, sink(process)));
     started.map_err(|e| to_py(py, e))
 }
 
-fn forward_records(py: Python<'_>, emit: &Py<PyAny>, records: Vec<LogRecord>) -> PyResult<()> {
-    let list = PyList::empty(py);
-    for r in records {
-        list.append((r.level, r.message, r.target, r.node_id, r.index))?;
+/// Logs warnings and errors, unless the application has chosen a level.
+pub(crate) fn start_default(py: Python<'_>, call: &CallGuard) -> PyResult<()> {
+    host::start_default_logging(sink(call.process())).map_err(|e| to_py(py, e))
+}
+
+/// Logs what the logging thread has left, on the thread that runs interpreter exit.
+pub(crate) fn finish(py: Python<'_>) {
+    let deadline = Instant::now() + EXIT_TIMEOUT;
+    for record in host::take_log_records().into_iter().take_while(|_| Instant::now() < deadline) {
+        forward(py, vec![record]);
     }
-    emit.call1(py, (list,)).map(drop)
+}
+
+fn sink(process: &'static Process) -> impl FnMut(Vec<LogRecord>) + Send {
+    move |records| {
+        // Drop the records once the interpreter is exiting.
+        if let Ok(_call) = CallGuard::begin(process) {
+            process.calls.with_gil(|py| forward(py, records));
+        }
+    }
+}
+
+fn forward(py: Python<'_>, records: Vec<LogRecord>) {
+    let tuples = records.into_iter().map(|r| (r.level, r.message, r.target, r.node_id, r.index));
+    let module = py.import("quorumlite._logging");
+    if let Err(e) = module.and_then(|it| it.call_method1("emit", (Vec::from_iter(tuples),))) {
+        e.write_unraisable(py, None);
+    }
 }

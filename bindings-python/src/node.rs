@@ -32,7 +32,8 @@ type Options<'a, 'py> = &'a Bound<'py, PyDict>;
 #[pyo3(signature = (options, shared = false))]
 pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>, shared: bool) -> PyResult<Operation> {
     let process = Process::current();
-    let _call = CallGuard::begin(process).map_err(|f| f.into_py(py))?;
+    let call = CallGuard::begin(process).map_err(|f| f.into_py(py))?;
+    crate::logging::start_default(py, &call)?;
     #[cfg(feature = "http")]
     quorumlite_http::install();
     let config = generated::config(options)?;

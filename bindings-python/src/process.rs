@@ -167,7 +167,8 @@ impl Process {
         self.runtime.get().filter(|runtime| !runtime.is_lost())
     }
 
-    fn shutdown(&self) {
+    /// Returns whether all calls have ended.
+    fn shutdown(&self) -> bool {
         let deadline = Instant::now() + EXIT_TIMEOUT;
         if let Some(runtime) = self.running_runtime() {
             let nodes: Vec<(u64, Node)> =
@@ -189,7 +190,7 @@ impl Process {
         }
         self.delivery.stop();
         // Waiting threads look every 100 ms whether they are to end.
-        self.calls.end(deadline.max(Instant::now() + MIN_DRAIN_TIMEOUT));
+        self.calls.end(deadline.max(Instant::now() + MIN_DRAIN_TIMEOUT))
     }
 }
 
@@ -199,7 +200,10 @@ impl Process {
 pub(crate) fn shutdown(py: Python<'_>) {
     let process = Process::current();
     process.stopping.store(true, Ordering::Release);
-    py.detach(|| process.shutdown());
+    // An abandoned thread may hold the lock of a log handler.
+    if py.detach(|| process.shutdown()) {
+        crate::logging::finish(py);
+    }
 }
 
 /// A call in progress. It lasts until its result is a Python object.

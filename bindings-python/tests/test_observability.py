@@ -102,15 +102,15 @@ LOG = """
 """
 
 
-def test_logs_reach_logging_once_enabled(
+def test_warnings_reach_logging_unless_it_is_turned_off(
     run_python: RunPython, free_port: Callable[[], int]
 ) -> None:
     script = (
         LOG
         + """
-    refuse("quiet")
-    quorumlite.start_logging("warning")
     refuse("loud")
+    quorumlite.start_logging("off")
+    refuse("quiet")
     """
     )
     out = check(run_python(script, *(f"127.0.0.1:{free_port()}" for _ in range(2))))
@@ -120,9 +120,15 @@ def test_logs_reach_logging_once_enabled(
         quorumlite.start_logging("loud")  # type: ignore[arg-type]
 
 
-def test_a_forked_child_can_restart_logging(
-    run_python: RunPython, free_port: Callable[[], int]
-) -> None:
+def test_a_warning_just_before_exit_is_printed(run_python):
+    script = """
+        import quorumlite
+        quorumlite.open("data").enqueue("INSERT INTO nowhere VALUES (1)")
+    """
+    assert "no such table: nowhere" in run_python(script).stderr
+
+
+def test_a_forked_child_logs_too(run_python: RunPython, free_port: Callable[[], int]) -> None:
     script = (
         LOG
         + """
@@ -131,8 +137,6 @@ def test_a_forked_child_can_restart_logging(
     refuse("parent")
     child = os.fork()
     if child == 0:
-        refuse("orphan")
-        quorumlite.start_logging("warning")
         refuse("child")
     else:
         assert os.waitpid(child, 0)[1] == 0

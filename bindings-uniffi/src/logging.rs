@@ -42,8 +42,24 @@ pub trait LogSink: Send + Sync {
 /// `Config` for an unknown level.
 #[uniffi::export]
 pub fn start_logging(level: String, sink: Box<dyn LogSink>) -> Result<()> {
-    let sink = move |records: Vec<quorumlite::host::LogRecord>| {
-        sink.log(records.into_iter().map(Into::into).collect());
-    };
-    Ok(quorumlite::host::start_logging(&level, sink)?)
+    Ok(quorumlite::host::start_logging(&level, forward_to(sink))?)
+}
+
+/// Sends warnings and errors to `sink`, unless [`start_logging`] has been called.
+///
+/// # Errors
+/// `Unavailable` if the thread cannot be started.
+#[uniffi::export]
+pub fn start_default_logging(sink: Box<dyn LogSink>) -> Result<()> {
+    Ok(quorumlite::host::start_default_logging(forward_to(sink))?)
+}
+
+/// Removes the records that the sink has not got yet, for a process that is about to exit.
+#[uniffi::export]
+pub fn take_log_records() -> Vec<LogRecord> {
+    quorumlite::host::take_log_records().into_iter().map(Into::into).collect()
+}
+
+fn forward_to(sink: Box<dyn LogSink>) -> impl FnMut(Vec<quorumlite::host::LogRecord>) + Send {
+    move |records| sink.log(records.into_iter().map(Into::into).collect())
 }

@@ -7,6 +7,7 @@ pub use quorumlite_base::env::runtime::{Runtime, runtime};
 pub use quorumlite_base::host::accounts;
 #[doc(hidden)]
 pub use quorumlite_base::{
+    datetime::parse as parse_time,
     env::{park_until, threads::start as spawn_thread},
     host::{
         absolute,
@@ -15,7 +16,7 @@ pub use quorumlite_base::{
         private::{Existing, create_file},
         system::{canonicalize, open_before_removal, sync_dir, try_lock, unlock},
     },
-    logging::{LogRecord, start_logging},
+    logging::{LogRecord, start_default_logging, start_logging, take_log_records},
 };
 #[doc(hidden)]
 pub use quorumlite_cluster::{canonical as create_data_directory, file_stamp};

@@ -9,6 +9,7 @@ export interface Native {
   load(node: NativeNode, path: string, key: string | undefined, cancel: Cancellation | undefined): Pending<BackupSummary>;
   database(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<NativeNode>;
   withBigint(node: NativeNode): NativeNode;
+  parseTime(text: string): number | null;
   check(dir: string): Pending<CheckReport>;
   recoverLostQuorum(dir: string): Pending<Recovery>;
   signOutDirectory(dir: string, discardPending: boolean): Pending<void>;
@@ -22,7 +23,9 @@ export interface Native {
   openFeed(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<NativeFeed>;
   takeLock(node: NativeNode, name: string, ttl: number | undefined, timeout: number | undefined, wait: boolean, cancel: Cancellation | undefined): Pending<NativeLock | null>;
   nextHolder(node: NativeNode, name: string, known: number | undefined, cancel: Cancellation | undefined): Pending<LockHolder | null>;
-  startLogging(level: string, callback: Callback<Array<NativeLogRecord>, void>): Outcome<void>;
+  startLogging(level: string, callback: Callback<void, void>): Outcome<void>;
+  startDefaultLogging(callback: Callback<void, void>): Outcome<void>;
+  takeLogRecords(): Array<NativeLogRecord>;
   migrator(node: NativeNode, folder: string | undefined, list: Array<NativeMigration>, dryRun: boolean, timeout: number | undefined): Outcome<NativeMigrator>;
   databaseCreator(node: NativeNode, name: string, folder: string | undefined, list: Array<NativeMigration>): NativeMigrator;
   databasesMigrator(node: NativeNode, pattern: string, folder: string | undefined, list: Array<NativeMigration>): NativeMigrator;

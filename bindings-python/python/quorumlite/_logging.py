@@ -17,7 +17,7 @@ def start_logging(
 ) -> None:
     """Send log records at ``level`` and above to the logger ``quorumlite``.
 
-    Call it before opening nodes, and again after ``os.fork()``; ``"off"`` stops logging. Records
+    Without this call, warnings and errors are sent; ``"off"`` stops those too. Records
     have the attributes ``node_id``, ``index`` (of the log entry) and ``target`` (the module), if
     known. Handlers run on a dedicated thread. If they are slow, records are dropped and their
     number is logged.
@@ -25,13 +25,14 @@ def start_logging(
     Raises:
         ConfigError: The level is unknown.
     """
+    _quorumlite._start_logging(level)
+
+
+def emit(records: list[tuple[str, str, str, str | None, int | None]]) -> None:
+    """Log the core's records, each a level, a message, a target, a node ID and a log index."""
     from logging import getLogger
 
     logger = getLogger("quorumlite")
-
-    def emit(records: list[tuple[str, str, str, str | None, int | None]]) -> None:
-        for level, message, target, node_id, index in records:
-            about = {"node_id": node_id, "index": index, "target": target}
-            logger.log(_LEVELS[level], "%s", message, extra=about)
-
-    _quorumlite._start_logging(level, emit)
+    for level, message, target, node_id, index in records:
+        about = {"node_id": node_id, "index": index, "target": target}
+        logger.log(_LEVELS[level], "%s", message, extra=about)

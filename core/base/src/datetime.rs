@@ -26,7 +26,7 @@ pub(crate) fn format(time: SystemTime) -> String {
 }
 
 /// Reads ISO 8601. As in SQLite, a time without an offset is in UTC.
-pub(crate) fn parse(text: &str) -> Option<SystemTime> {
+pub fn parse(text: &str) -> Option<SystemTime> {
     if let Ok(with_offset) = text.parse::<jiff::Timestamp>() {
         return with_offset.try_into().ok();
     }

@@ -30,7 +30,7 @@ pub mod cancel;
 pub mod changes;
 mod clock;
 pub mod consistency;
-mod datetime;
+pub mod datetime;
 mod deserialize;
 pub mod env;
 pub mod error;

@@ -70,20 +70,16 @@ static QUEUE: Mutex<Queue> = Mutex::new(Queue {
     reader: None,
     process: 0,
 });
-/// How many of [`LEVELS`] are logged.
-static LEVEL: AtomicU8 = AtomicU8::new(0);
+/// How many of [`LEVELS`] are logged: errors and warnings, until the application chooses.
+static LEVEL: AtomicU8 = AtomicU8::new(2);
 
 /// Passes records at `level` (`error`, `warning`, `info`, `debug`) and above to `sink` on a
-/// dedicated thread; `off` stops logging. A later call replaces the level and the sink. Call it
-/// before opening nodes, or their records may lack a node ID.
+/// dedicated thread; `off` stops logging. A later call replaces the level and the sink.
 ///
 /// # Errors
 /// `Config` (`CONFIG_INVALID`) for an unknown level or if the process already has a `tracing`
 /// subscriber; `Unavailable` if the thread cannot be started.
-pub fn start_logging(
-    level: &str,
-    mut sink: impl FnMut(Vec<LogRecord>) + Send + 'static,
-) -> Result<()> {
+pub fn start_logging(level: &str, sink: impl FnMut(Vec<LogRecord>) + Send + 'static) -> Result<()> {
     let levels = match LEVELS.iter().position(|(name, _)| *name == level) {
         Some(at) => at as u8 + 1,
         None if level == "off" => 0,
@@ -94,18 +90,50 @@ pub fn start_logging(
         }
     };
     install()?;
-    let generation = Queue::with(Queue::begin);
-    if levels > 0 {
+    let generation = Queue::with(|queue| {
+        LEVEL.store(levels, Ordering::Relaxed);
+        queue.begin()
+    });
+    deliver(generation, sink)
+}
+
+/// Passes errors and warnings to `sink`, unless this process has begun to log or has a `tracing`
+/// subscriber. A forked child keeps its parent's level.
+///
+/// # Errors
+/// `Unavailable` if the thread cannot be started.
+pub fn start_default_logging(sink: impl FnMut(Vec<LogRecord>) + Send + 'static) -> Result<()> {
+    if install().is_err() {
+        return Ok(());
+    }
+    let begun = Queue::with(|queue| (queue.process != std::process::id()).then(|| queue.begin()));
+    begun.map_or(Ok(()), |generation| deliver(generation, sink))
+}
+
+/// Removes the records that the sink has not got yet, for a process that is about to exit.
+pub fn take_log_records() -> Vec<LogRecord> {
+    Queue::with(|queue| {
+        let is_own = queue.process == std::process::id();
+        is_own.then(|| queue.take(queue.generation)).flatten().unwrap_or_default()
+    })
+}
+
+/// Starts the delivery thread of `generation`, unless logging is off.
+fn deliver(generation: u64, mut sink: impl FnMut(Vec<LogRecord>) + Send + 'static) -> Result<()> {
+    if LEVEL.load(Ordering::Relaxed) > 0 {
         #[allow(clippy::disallowed_methods, reason = "no forked child has this thread")]
         let work = move || {
-            Queue::with(|queue| queue.reader = Some(std::thread::current()));
+            Queue::with(|queue| {
+                if queue.generation == generation {
+                    queue.reader = Some(std::thread::current());
+                }
+            });
             while let Some(records) = Queue::with(|queue| queue.take(generation)) {
                 if records.is_empty() { std::thread::park() } else { sink(records) }
             }
         };
         threads::spawn("quorumlite-logs", work).map_err(threads::spawn_error)?;
     }
-    LEVEL.store(levels, Ordering::Relaxed);
     tracing::callsite::rebuild_interest_cache();
     Ok(())
 }

@@ -1,4 +1,9 @@
+import Foundation
 internal import QuorumliteFFI
+
+#if canImport(os)
+    import os
+#endif
 
 /// How much is logged; see `startLogging`.
 public enum LogLevel: String, Sendable {
@@ -19,14 +24,33 @@ public struct LogRecord: Sendable, Hashable {
     public let index: UInt64?
 }
 
-/// Sends log records at `level` and above to `callback`, on a dedicated thread. Call it before
-/// opening nodes. A later call replaces both settings; the default is `.off`. Nodes never wait for
-/// a slow callback: records are dropped, and their count is logged.
+/// Sends log records at `level` and above to `callback`, on a dedicated thread. A later call replaces
+/// both settings. Nodes never wait for a slow callback: records are dropped, and their count is logged.
+///
+/// By default, warnings and errors go to the subsystem `io.quorumlite` of the unified log, or on
+/// Linux to standard error.
 public func startLogging(
-    _ level: LogLevel, _ callback: @escaping @Sendable (LogRecord) -> Void = { _ in }
+    _ level: LogLevel, _ callback: (@Sendable (LogRecord) -> Void)? = nil
 ) throws {
-    let sink = Sink(callback: callback)
+    let sink = Sink(callback: callback ?? { logToPlatform($0) })
     try mapErrors { try QuorumliteFFI.startLogging(level: level.rawValue, sink: sink) }
+}
+
+/// Logs warnings and errors, unless the application has called `startLogging`.
+func logByDefault() throws {
+    let sink = Sink(callback: { logToPlatform($0) })
+    try mapErrors { try QuorumliteFFI.startDefaultLogging(sink: sink) }
+}
+
+private func logToPlatform(_ record: LogRecord) {
+    #if canImport(os)
+        let types: [LogLevel: OSLogType] = [.error: .error, .warning: .default, .info: .info]
+        let log = OSLog(subsystem: "io.quorumlite", category: record.nodeId ?? record.target)
+        os_log("%{public}@", log: log, type: types[record.level] ?? .debug, record.message)
+    #else
+        let line = "quorumlite: \(record.level.rawValue): \(record.message)\n"
+        try? FileHandle.standardError.write(contentsOf: Data(line.utf8))
+    #endif
 }
 
 private final class Sink: LogSink, Sendable {

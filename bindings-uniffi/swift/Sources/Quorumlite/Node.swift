@@ -26,6 +26,7 @@ internal import QuorumliteFFI
 ///   - `corruption` if the directory is damaged.
 public func open(_ config: Config) async throws -> Node {
     _ = closeAtExit
+    try logByDefault()
     return Node(
         try await cancellable(
             // The node opened despite the cancellation.

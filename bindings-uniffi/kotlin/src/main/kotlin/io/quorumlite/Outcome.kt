@@ -12,6 +12,8 @@ import io.quorumlite.ffi.NativeException
 import io.quorumlite.ffi.Value
 import io.quorumlite.ffi.closeAll
 import io.quorumlite.ffi.openNodes
+import io.quorumlite.ffi.startDefaultLogging
+import io.quorumlite.ffi.takeLogRecords
 import io.quorumlite.ffi.uniffiRustFutureContinuationCallbackImpl
 import kotlin.coroutines.resumeWithException
 import kotlinx.coroutines.CancellationException
@@ -33,7 +35,13 @@ internal val initialized: Unit by lazy {
     // The runtime's threads stay attached to the JVM, as daemons: attaching for each call is slow.
     // They get no name: JNA would copy it by a function that musl lacks, and the JVM would crash.
     Native.setCallbackThreadInitializer(uniffiRustFutureContinuationCallbackImpl, CallbackThreadInitializer(true, false))
-    val close = Runnable { if (Quorumlite.closeAtExit) closeAll(EXIT_TIMEOUT_SECONDS) }
+    mapErrors { startDefaultLogging(defaultSink) }
+    val close =
+        Runnable {
+            if (Quorumlite.closeAtExit) closeAll(EXIT_TIMEOUT_SECONDS)
+            // The application's own callback may be the one that has called `System.exit`.
+            if (!hasOwnSink) defaultSink.log(takeLogRecords())
+        }
     Runtime.getRuntime().addShutdownHook(Thread(close, "quorumlite-exit"))
 }
 

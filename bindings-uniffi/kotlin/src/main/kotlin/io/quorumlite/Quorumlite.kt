@@ -40,13 +40,15 @@ public object Quorumlite {
     public suspend fun open(dir: String): Node = open(Config(dir))
 
     /**
-     * Sends log records at [level] and above to [callback], on a dedicated thread. Call it before
-     * opening nodes. A later call replaces both settings; the default is [LogLevel.OFF]. Nodes
+     * Sends log records at [level] and above to [callback], on a dedicated thread. A later call
+     * replaces both settings. By default, warnings and errors go to the logger `io.quorumlite` of
+     * `java.util.logging`, and on Android to Logcat. Nodes
      * never wait for a slow callback: records are dropped, and their count is logged.
      */
-    public fun startLogging(level: LogLevel, callback: (LogRecord) -> Unit = {}) {
+    public fun startLogging(level: LogLevel, callback: (LogRecord) -> Unit = ::logToPlatform) {
         initialized
         mapErrors { io.quorumlite.ffi.startLogging(level.name.lowercase(), Sink(callback)) }
+        hasOwnSink = true
     }
 
     /**
