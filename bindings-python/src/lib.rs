@@ -13,6 +13,7 @@ mod delivery;
 mod directory;
 mod driver;
 mod errors;
+mod exit;
 mod feed;
 mod gc;
 mod generated;
@@ -51,6 +52,7 @@ mod _quorumlite {
         databases::open_database,
         directory::{check, cluster_urls, recover_lost_quorum, sign_out_directory},
         driver::{close_lingering, driver_file, parse_url, register_vfs},
+        exit::shutdown,
         feed::{NativeFeed, create_feed, open_feed},
         locks::{NativeLock, next_lock_holder, take_lock},
         logging::start_logging,
@@ -58,7 +60,6 @@ mod _quorumlite {
         node::{NativeNode, open},
         operation::Operation,
         outbox::{outbox_add, outbox_dismiss, outbox_flush, outbox_list},
-        process::shutdown,
         queue::NativeQueuedWrite,
         rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows},
         session::NativeSession,

@@ -167,8 +167,13 @@ impl Process {
         self.runtime.get().filter(|runtime| !runtime.is_lost())
     }
 
-    /// Returns whether all calls have ended.
-    fn shutdown(&self) -> bool {
+    /// Closes the open nodes, and returns whether all calls have ended.
+    pub(crate) fn shutdown(&self, py: Python<'_>) -> bool {
+        self.stopping.store(true, Ordering::Release);
+        py.detach(|| self.close_all())
+    }
+
+    fn close_all(&self) -> bool {
         let deadline = Instant::now() + EXIT_TIMEOUT;
         if let Some(runtime) = self.running_runtime() {
             let nodes: Vec<(u64, Node)> =
@@ -191,18 +196,6 @@ impl Process {
         self.delivery.stop();
         // Waiting threads look every 100 ms whether they are to end.
         self.calls.end(deadline.max(Instant::now() + MIN_DRAIN_TIMEOUT))
-    }
-}
-
-/// Closes every open node of this process, within 10 seconds. Registered with `atexit`.
-#[pyfunction]
-#[pyo3(name = "_shutdown")]
-pub(crate) fn shutdown(py: Python<'_>) {
-    let process = Process::current();
-    process.stopping.store(true, Ordering::Release);
-    // An abandoned thread may hold the lock of a log handler.
-    if py.detach(|| process.shutdown()) {
-        crate::logging::finish(py);
     }
 }
 

@@ -40,7 +40,7 @@ def statements_to_restore(connection: Connection, batch: ApplyBatchImpl) -> list
 
 
 def _unknown_objects(connection: Connection, batch: ApplyBatchImpl) -> list[tuple[str, str, str]]:
-    """Return the kind, name and SQL of the triggers, and of indexes such as those on expressions."""
+    """Return the kind, name and SQL of the triggers and indexes that Alembic does not know."""
     known = {index.name for index in batch.table.indexes} | batch.new_indexes.keys()
     objects = connection.exec_driver_sql(
         "SELECT type, name, sql FROM sqlite_master WHERE tbl_name = ? COLLATE NOCASE "

@@ -54,7 +54,7 @@ class QuorumliteImpl(SQLiteImpl):
         self._begin()
 
     def prep_table_for_batch(self, batch_impl: ApplyBatchImpl, table: Table) -> None:
-        """Refuse a ``DROP TABLE`` that would delete or change referring rows, and save the triggers."""
+        """Refuse a ``DROP TABLE`` that would change referring rows, and save the triggers."""
         self._begin()
         if self.as_sql or self.connection is None:
             return
@@ -67,7 +67,7 @@ class QuorumliteImpl(SQLiteImpl):
         self._rebuild = batch_impl.temp_table_name, statements
 
     def rename_table(self, old_table_name: str, *arguments: Any, **options: Any) -> None:
-        """Rename a table. If that completes a rebuild, restore what was dropped with the old one."""
+        """Rename a table. If that completes a rebuild, restore its triggers and indexes."""
         super().rename_table(old_table_name, *arguments, **options)
         if self._rebuild is None or self.connection is None:
             return

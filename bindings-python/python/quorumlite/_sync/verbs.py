@@ -43,7 +43,9 @@ class DatabaseVerbs(Handle[_quorumlite.NativeNode]):
         return [*map(_generated.make_feed_info, result)]
 
     def flush(self, timeout: float | None = None) -> None:
-        """Waits until every write queued so far for this database has succeeded or failed.
+        """Waits until every write queued so far for this database has finished. If some have
+        failed and nobody has waited for those, this fails once, with their number and the first
+        one's error.
 
         Durations are in seconds.
 
