@@ -16,7 +16,7 @@ export type Migration = {
   version: number;
   /** A descriptive name. It is recorded and must not change. */
   name: string;
-  /** Disables foreign keys during the migration and checks them at its end. Use it to rebuild a table. */
+  /** Disables foreign keys during the migration and checks them at its end. */
   foreignKeysOff?: boolean | undefined;
 } & ({ sql: string; run?: undefined } | { run: Run; sql?: undefined });
 

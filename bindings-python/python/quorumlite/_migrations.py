@@ -16,7 +16,7 @@ class Migration(Record):
 
     ``work`` is a SQL script, or a function that takes a transaction and may run more than once. On
     an ``AsyncNode`` the function must be ``async``. ``foreign_keys_off`` disables foreign keys
-    during the migration and checks them at its end; use it to rebuild a table.
+    during the migration and checks them at its end.
     """
 
     version: int

@@ -217,6 +217,7 @@ impl Connection {
         bytes: &mut usize,
     ) -> Result<Results> {
         let unlimited = Limits::none();
+        self.rebuilds.clear();
         if self.sqlite.changes() != 0 && request.reads_counters() {
             self.run(CHANGE_NOTHING, &unlimited)?;
         }

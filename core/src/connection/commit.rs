@@ -14,7 +14,6 @@ impl State {
     /// transaction ends, unless the error is that of a deferred foreign key.
     pub(crate) fn commit(&mut self, limits: &Limits) -> Result<u64> {
         if self.connection()?.violates_deferred() {
-            self.connection()?.native().settle().inspect_err(|_| _ = self.roll_back())?;
             return Err(deferred_violation());
         }
         let has_extensions = self.status.has_extensions;

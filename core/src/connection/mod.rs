@@ -7,6 +7,7 @@
 
 mod admission;
 mod commit;
+mod migrating;
 mod options;
 mod record;
 mod result;
@@ -28,6 +29,7 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::{Limits, Permit};
 
 pub(crate) use self::admission::Intent;
+pub(crate) use self::migrating::Unchecked;
 pub use self::options::{TransactionMode, TransactionOptions};
 pub use self::result::TransactionResult;
 pub(crate) use self::state::{Purpose, State, Status};

@@ -10,6 +10,7 @@ use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_sqlite::{Connection, DescriptorPermit, Limits, Pooled, Scope, Turn};
 use quorumlite_system::Key;
 
+use super::migrating::Unchecked;
 use super::options::{TransactionMode, TransactionOptions};
 use super::record::Record;
 use super::result::TransactionResult;
@@ -71,6 +72,8 @@ pub(crate) struct Open {
     pub(crate) is_savepoint: bool,
     /// Its user has tried to turn foreign keys off, which SQLite ignores within a transaction.
     pub(crate) wants_keys_off: bool,
+    /// Present while it runs a migration.
+    pub(super) migration: Option<Unchecked>,
     pub(super) began: Instant,
     pub(super) idle_since: Instant,
     /// Why its snapshot was released. Its record can still be committed.

@@ -56,6 +56,9 @@ impl State {
         sink: Sink<'_>,
     ) -> Result<TransactionResult> {
         self.prepare(limits)?;
+        let Some(statement) = self.adapt_to_migration(statement, limits)? else {
+            return Ok(TransactionResult::default());
+        };
         let verb = Verb::of(&statement.sql);
         if let Some(open) = &mut self.open {
             open.has_run_change |= verb == Verb::Change;

@@ -45,6 +45,7 @@ impl State {
             savepoints: Vec::new(),
             is_savepoint: false,
             wants_keys_off: false,
+            migration: None,
             began: now,
             idle_since: now,
             expiry: None,
@@ -80,8 +81,7 @@ impl State {
         self.failure = Some(reason);
     }
 
-    /// # Errors
-    /// `CONFLICT` if the transaction has seen a commit that failed.
+    /// The transaction ends even if this fails.
     pub(crate) fn roll_back(&mut self) -> Result<()> {
         let result = self.opened().map_or(Ok(()), Connection::roll_back);
         self.end_transaction();

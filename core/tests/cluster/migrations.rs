@@ -2,13 +2,19 @@
 
 use quorumlite::{
     BackupOptions, Config, Consistency, LoadOptions, MigrateOptions, Migration, MigrationReport,
-    MigrationStep, Node, Result, params,
+    MigrationStep, Node, Result, WriteOptions, params,
 };
 
-use crate::support::sessions::spawn_waiter;
+use crate::support::sessions::{connect, fails, run, spawn_waiter};
 use crate::support::{Cluster, TEST_TIMEOUT, equal_content, integer, query};
 
 const DRY: MigrateOptions = MigrateOptions { dry_run: true, timeout: None };
+const REBUILD: [&str; 4] = [
+    "CREATE TABLE new(id INTEGER PRIMARY KEY, name TEXT)",
+    "INSERT INTO new(id) SELECT id FROM parent",
+    "DROP TABLE parent",
+    "ALTER TABLE new RENAME TO parent",
+];
 
 async fn standalone() -> Node {
     Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.expect("it opens")
@@ -127,12 +133,6 @@ async fn a_mismatched_history_is_refused_and_a_newer_one_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_is_rebuilt_without_losing_its_children() {
-    const REBUILD: [&str; 4] = [
-        "CREATE TABLE new(id INTEGER PRIMARY KEY, name TEXT)",
-        "INSERT INTO new(id) SELECT id FROM parent",
-        "DROP TABLE parent",
-        "ALTER TABLE new RENAME TO parent",
-    ];
     let node = standalone().await;
     let family = "CREATE TABLE parent(id INTEGER PRIMARY KEY);
         CREATE TABLE child(parent REFERENCES parent ON DELETE CASCADE);
@@ -165,6 +165,124 @@ async fn a_table_is_rebuilt_without_losing_its_children() {
         }
     }
     assert_eq!(number(&node, "SELECT count(*) FROM child JOIN parent ON id = parent").await, 1);
+}
+
+/// A node with two rows in `parent`, and a row for each in `child`, whose key has that `action`.
+async fn family(action: &str) -> Node {
+    let node = standalone().await;
+    let script = format!(
+        "CREATE TABLE parent(id INTEGER PRIMARY KEY);
+         CREATE TABLE child(parent REFERENCES Parent ON DELETE {action});
+         INSERT INTO parent VALUES (1), (2); INSERT INTO child VALUES (1), (2)"
+    );
+    node.execute_script(script, WriteOptions::default()).await.expect("it runs");
+    node
+}
+
+async fn children(node: &Node) -> i64 {
+    number(node, "SELECT count(parent) FROM child").await
+}
+
+/// The statements of `text` as a SQL migration, and as a function.
+fn in_both_forms(text: &str) -> [Migration; 2] {
+    let statements: Vec<String> = text.split(';').map(String::from).collect();
+    let function = move |tx: quorumlite::Transaction| {
+        let statements = statements.clone();
+        async move {
+            for sql in statements {
+                tx.execute(sql, ()).await?;
+            }
+            Ok(())
+        }
+    };
+    [Migration::sql(1, "text", text), Migration::function(1, "function", function)]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuild_keeps_the_children_with_or_without_the_pragma() {
+    let rebuild = REBUILD.join(";");
+    let texts = [
+        rebuild.clone(),
+        rebuild.replace("DROP TABLE parent", "/* old */ drop table if exists main.\"PARENT\""),
+        format!("PRAGMA defer_foreign_keys=ON; {rebuild}"),
+        format!("PRAGMA foreign_keys=OFF; {rebuild}; PRAGMA foreign_keys=ON; {rebuild}"),
+        "CREATE TABLE copy AS SELECT * FROM parent; DROP TABLE parent;
+         CREATE TABLE parent(id INTEGER PRIMARY KEY); INSERT INTO parent SELECT * FROM copy"
+            .to_owned(),
+    ];
+    for action in ["CASCADE", "SET NULL", "RESTRICT"] {
+        for migration in texts.iter().flat_map(|text| in_both_forms(text)) {
+            let node = family(action).await;
+            for options in [DRY, MigrateOptions::default()] {
+                node.migrate(vec![migration.clone()], options).await.expect("it migrates");
+            }
+            assert_eq!(children(&node).await, 2, "{action}, {migration:?}");
+            node.execute("INSERT INTO child VALUES (3)", ()).await.expect_err("the key holds");
+            node.close().await.expect("it closes");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_migration_that_relies_on_a_cascade_gets_it_or_is_refused() {
+    let rebuild = REBUILD.join(";");
+    let delete = "DELETE FROM parent WHERE id = 2";
+    let rename_first = "ALTER TABLE parent RENAME TO old; CREATE TABLE parent(id INTEGER PRIMARY KEY);
+                        INSERT INTO parent SELECT * FROM old; DROP TABLE old";
+    for (text, expected) in [
+        (format!("{delete}; {rebuild}"), Ok(1)),
+        (format!("{rebuild}; {delete}"), Ok(1)),
+        (format!("PRAGMA foreign_keys=OFF; {rebuild}; PRAGMA foreign_keys=ON; {delete}"), Ok(1)),
+        ("DELETE FROM parent; DROP TABLE parent".to_owned(), Ok(0)),
+        ("DROP TABLE parent; DROP TABLE child; CREATE TABLE child(parent)".to_owned(), Ok(0)),
+        ("DROP TABLE parent".to_owned(), Err("run DELETE before DROP TABLE")),
+        (rename_first.to_owned(), Err("and then rename the new one")),
+        (rebuild.replace("FROM parent", "FROM parent WHERE id = 1"), Err("copy all its rows")),
+        (format!("PRAGMA foreign_keys=OFF; {delete}; PRAGMA foreign_keys=ON"), Err("are off")),
+    ] {
+        for migration in in_both_forms(&text) {
+            let node = family("CASCADE").await;
+            let result = migrate(&node, &[migration]).await;
+            if let Err(advice) = expected {
+                let error = result.expect_err(&text);
+                assert_eq!(error.code().as_str(), "SQLITE_CONSTRAINT_FOREIGNKEY");
+                assert!(error.message().contains(advice), "{error}");
+            } else {
+                result.expect(&text);
+            }
+            assert_eq!(children(&node).await, expected.unwrap_or(2), "{text}");
+            node.close().await.expect("it closes");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuild_outside_a_migration_is_refused_if_it_costs_children() {
+    let rebuild = REBUILD.join(";");
+    for action in ["CASCADE", "SET NULL"] {
+        let node = family(action).await;
+        let script = |text: String| node.execute_script(text, WriteOptions::default());
+        let session = connect(&node).await;
+        run(&session, &format!("BEGIN; {}", REBUILD[..3].join(";"))).await;
+        for error in [
+            fails(&session, REBUILD[3]).await,
+            script(rebuild.clone()).await.expect_err("a script"),
+            node.execute_batch(REBUILD).await.expect_err("a batch"),
+            node.transaction(|tx| async move { tx.execute_batch(REBUILD).await.map(drop) })
+                .await
+                .expect_err("a transaction"),
+        ] {
+            assert_eq!(error.code().as_str(), "FORBIDDEN_STATEMENT", "{error}");
+        }
+        script(format!("PRAGMA foreign_keys = OFF; {rebuild}")).await.expect("it runs");
+        script(format!("BEGIN; PRAGMA foreign_keys = OFF; {rebuild}; COMMIT")).await.expect("too");
+        assert_eq!(children(&node).await, 2);
+
+        script(format!("DELETE FROM child; {rebuild}")).await.expect("no child is affected");
+        script("INSERT INTO child VALUES (1); DROP TABLE parent".into()).await.expect("as SQLite");
+        assert_eq!(children(&node).await, 0);
+        node.close().await.expect("it closes");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// A versioned database change. To rebuild a table, set `foreignKeysOff`: foreign keys are then
+/// A versioned database change. With `foreignKeysOff`, foreign keys are off while it runs, and
 /// checked only at the end.
 public struct Migration: Sendable {
     /// Its position in the order of migrations.

@@ -7,7 +7,7 @@ use quorumlite_base::value::Value;
 use super::{Connection, Limits};
 use crate::bind::bind;
 use crate::prepared::Prepared;
-use crate::sql::Verb;
+use crate::sql::{Verb, dropped_table};
 
 /// A batch ends with the row that reaches one of these.
 const BATCH_ROWS: usize = 1000;
@@ -65,7 +65,8 @@ impl Connection {
         limits: &Limits,
         mut sink: Option<&mut dyn FnMut(Rows) -> Result<()>>,
     ) -> Result<Outcome> {
-        self.call(limits, |this| {
+        self.rebuilds.check(&self.sqlite, sql).inspect_err(|_| _ = self.roll_back())?;
+        let outcome = self.call(limits, |this| {
             this.with_prepared(sql, |this, prepared| {
                 bind(prepared, params)?;
                 let old_total = this.sqlite.total_changes();
@@ -80,7 +81,16 @@ impl Connection {
                 }
                 Ok(this.outcome(sql, part, old_total))
             })
-        })
+        })?;
+        // The implicit DELETE of a DROP TABLE counts its own rows as `changes()`.
+        if outcome.rows_affected == 0
+            && outcome.indirect_changes > self.changes()
+            && let Some(table) = dropped_table(sql)
+            && self.has_children(&table, limits)?
+        {
+            self.rebuilds.note_cascade(table);
+        }
+        Ok(outcome)
     }
 
     /// Compiles `statement` and binds its parameters, without running it.

@@ -13,8 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashlink::LruCache;
-use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::host::fork;
 use quorumlite_base::settings::ConnectionSettings;
@@ -31,6 +30,7 @@ pub use self::limits::{Limits, MAX_RESULT_BYTES};
 use self::usage::Compiled;
 pub(crate) use self::usage::Memory;
 use crate::error::{convert, too_much_memory};
+use crate::guards::rebuilds::{Rebuilds, has_children};
 use crate::hooks::Hooks;
 use crate::policy::{Origin, Policy, Scope};
 use crate::prepared::Prepared;
@@ -53,6 +53,7 @@ pub struct Connection {
     native: Option<Native>,
     pub(crate) sqlite: rusqlite::Connection,
     pub(crate) hooks: Box<Hooks>,
+    pub(crate) rebuilds: Rebuilds,
     settings: ConnectionSettings,
     database: String,
     /// The data directory; `None` for a plain file.
@@ -164,6 +165,7 @@ impl Connection {
             native,
             sqlite,
             hooks: Box::default(),
+            rebuilds: Rebuilds::default(),
             settings: ConnectionSettings::default(),
             database: database.to_owned(),
             temporary_folder: None,
@@ -269,6 +271,11 @@ impl Connection {
         self.status(ffi::SQLITE_DBSTATUS_DEFERRED_FKS) > 0
     }
 
+    /// Whether another table has a foreign key to `table`.
+    pub fn has_children(&mut self, table: &str, limits: &Limits) -> Result<bool> {
+        self.with_sqlite(limits, |sqlite| has_children(sqlite, table))
+    }
+
     /// Commits with `receipts` even if no page has changed, and returns the log index.
     pub fn commit(&mut self, receipts: Bytes) -> Result<u64> {
         self.native().attach(receipts, true);
@@ -327,28 +334,11 @@ impl Connection {
             || stack::with_stack(|| capture_error(|| memory::with_limit(memory, || work(self)))),
         );
         result.map_err(|error| {
-            let error = cause
+            cause
                 .or(hooks.failure.take())
                 .or_else(|| is_exceeded.then(too_much_memory))
-                .unwrap_or(error);
-            self.confirm(error)
+                .unwrap_or(error)
         })
-    }
-
-    /// An error may be due to a row whose commit will fail. This waits for such commits, and
-    /// returns their failure instead. The leader's batches hold back all their results anyway.
-    fn confirm(&mut self, error: Error) -> Error {
-        let is_due_to_data = matches!(error.kind(), ErrorKind::Constraint | ErrorKind::Sql);
-        let is_held_back = matches!(self.hooks.policy.get().scope, Scope::Batch | Scope::Replay);
-        if is_due_to_data
-            && !is_held_back
-            && !InjectedBug::AcknowledgeDirtyRead.is_active()
-            && let Some(native) = &mut self.native
-            && let Err(failure) = native.settle()
-        {
-            return failure;
-        }
-        error
     }
 
     /// The longest wait for other nodes.

@@ -6,6 +6,7 @@ mod limited_change;
 mod pragma;
 mod script;
 mod split;
+mod table_names;
 
 pub use classify::*;
 pub(crate) use limited_change::LimitedChange;
@@ -13,3 +14,4 @@ pub use pragma::*;
 pub use quorumlite_base::sql::*;
 pub use script::*;
 pub use split::*;
+pub use table_names::*;

@@ -55,8 +55,8 @@ impl Migration {
         Migration::of(version, name.into(), Work::Function(None))
     }
 
-    /// Disables foreign keys during the migration and checks them at its end, as rebuilding a table
-    /// requires. SQL migrations can use `PRAGMA foreign_keys = OFF` instead.
+    /// Disables foreign keys during the migration and checks them at its end, as if it began with
+    /// `PRAGMA foreign_keys = OFF`.
     pub fn foreign_keys_off(self, off: bool) -> Migration {
         Migration { keys_off: off, ..self }
     }

@@ -18,7 +18,7 @@ use crate::api::bulk;
 use crate::api::database::Database;
 use crate::api::lock::{Lock, LockOptions, release_abandoned};
 use crate::api::transaction::{Attempts, Transaction, check_enclosing, within};
-use crate::connection::{TransactionMode, TransactionOptions};
+use crate::connection::{TransactionMode, TransactionOptions, Unchecked};
 use crate::options::ReadOptions;
 
 const LOCK: &str = "quorumlite_migrations";
@@ -276,8 +276,10 @@ pub(super) async fn run_migration(
     statements: Statements,
     defaults: ConnectionSettings,
 ) -> Result<()> {
-    let keys_off = statements.are_keys_off();
-    run_statements(transaction, statements, defaults).await?;
+    let keys = migration.keys_off.then_some(false);
+    let settings = ConnectionSettings::default().with(ConnectionSetting::ForeignKeys, keys);
+    transaction.call(move |state, _| state.begin_migration(settings.or(defaults))).await?;
+    run_statements(transaction, statements).await?;
     match &migration.work {
         Work::Sql(_) => {}
         Work::Function(Some(function)) => {
@@ -288,20 +290,11 @@ pub(super) async fn run_migration(
             return Err(invalid_migration(message));
         }
     }
-    transaction.check()?;
-    check_references(transaction, keys_off, defaults).await
+    let unchecked = transaction.call(|state, _| Ok(state.end_migration())).await?;
+    check_references(transaction, unchecked).await
 }
 
-/// Runs the SQL of one migration, and leaves its settings in force.
-async fn run_statements(
-    transaction: &Transaction,
-    statements: Statements,
-    defaults: ConnectionSettings,
-) -> Result<()> {
-    let configure =
-        |settings| transaction.call(move |state, _| state.connection()?.configure(settings));
-    // The previous migration may have used the same transaction.
-    configure(defaults).await?;
+async fn run_statements(transaction: &Transaction, statements: Statements) -> Result<()> {
     for (statement, origin) in statements.all {
         match transaction
             .call(|state, limits| state.run_into(statement, limits, Some(&mut |_| Ok(()))))
@@ -312,18 +305,13 @@ async fn run_statements(
             result => _ = result.map_err(|e| origin.of(e))?,
         }
     }
-    configure(statements.settings.or(defaults)).await?;
     Ok(())
 }
 
-/// Fails if a row lacks its parent, after a migration that has turned the default of foreign keys
-/// off.
-async fn check_references(
-    transaction: &Transaction,
-    keys_off: bool,
-    defaults: ConnectionSettings,
-) -> Result<()> {
-    if !keys_off || defaults.get(ConnectionSetting::ForeignKeys) == Some(false) {
+/// Fails if a row lacks its parent, after a migration that has done anything without foreign keys.
+async fn check_references(transaction: &Transaction, unchecked: Unchecked) -> Result<()> {
+    let Unchecked { were_keys_off, dropped_parents } = unchecked;
+    if !were_keys_off && dropped_parents.is_empty() {
         return Ok(());
     }
     let sql =
@@ -332,7 +320,18 @@ async fn check_references(
     let Some(row) = rows.get(0) else { return Ok(()) };
     let [table, parent] = [0, 1].map(|column| row[column].as_str().unwrap_or_default());
     let count = row[2].as_i64().unwrap_or(0);
-    let detail =
-        format!("a row of {table} refers to one that {parent} does not have ({count} in all)");
-    Err(deferred_violation().with_advice(detail))
+    let advice = if dropped_parents.iter().any(|dropped| dropped.eq_ignore_ascii_case(parent)) {
+        format!(
+            "In a migration, DROP TABLE runs no ON DELETE action. To rebuild {parent}, copy all its \
+             rows into a new table, drop it, and then rename the new one. To remove its rows with \
+             those actions, run DELETE before DROP TABLE"
+        )
+    } else {
+        "Delete or correct such rows in the migration: ON DELETE and ON UPDATE do nothing while \
+         foreign keys are off"
+            .to_owned()
+    };
+    Err(deferred_violation().with_advice(format!(
+        "a row of {table} refers to one that {parent} does not have ({count} in all). {advice}"
+    )))
 }

@@ -4,9 +4,8 @@
 //! because it must stay with the schema in backups and loads.
 
 use quorumlite_base::error::{Error, Result};
-use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::{after_blanks, first_keyword, is_one_of, setting_of, split_first};
+use quorumlite_sqlite::{after_blanks, first_keyword, is_one_of, split_first};
 
 use super::definition::{Migration, Work, invalid_migration};
 use super::history::record;
@@ -21,8 +20,6 @@ pub(super) enum Origin {
 
 pub(super) struct Statements {
     pub(super) all: Vec<(Statement, Origin)>,
-    /// The settings at the end.
-    pub(super) settings: ConnectionSettings,
 }
 
 impl Statements {
@@ -33,9 +30,7 @@ impl Statements {
     pub(super) fn of(migration: &Migration, guard: Option<String>) -> Result<Statements> {
         let ours = guard.map(Statement::from).into_iter().chain(record(migration));
         let all = ours.map(|statement| (statement, Origin::Internal)).collect();
-        let settings = ConnectionSettings::default()
-            .with(ConnectionSetting::ForeignKeys, migration.keys_off.then_some(false));
-        let mut statements = Statements { all, settings };
+        let mut statements = Statements { all };
         let Work::Sql(text) = &migration.work else { return Ok(statements) };
         let mut rest = text.trim_start_matches('\u{feff}');
         let mut line = 1;
@@ -57,28 +52,16 @@ impl Statements {
 
     fn take(&mut self, sql: &str, line: usize) -> Result<()> {
         let is = |keywords: &[&str]| is_one_of(first_keyword(sql), keywords);
-        match setting_of(sql) {
-            // Foreign keys stay off once disabled. Some tools enable them between table rebuilds,
-            // and the next DROP would then cascade. A dangling reference, in contrast, is detected
-            // at the end.
-            Some((ConnectionSetting::ForeignKeys, _)) if self.are_keys_off() => {}
-            Some((setting, is_on)) => self.settings = self.settings.with(setting, is_on),
-            // The whole migration is one transaction anyway.
-            None if is(&["BEGIN", "COMMIT", "END"]) => {}
-            None if is(&["ROLLBACK", "SAVEPOINT", "RELEASE"]) => {
-                return Err(invalid_migration(
-                    "SQL migrations cannot use ROLLBACK or savepoints: write a function",
-                ));
-            }
-            None => self
-                .all
-                .push((Statement::from(sql).with_settings(self.settings), Origin::Line(line))),
+        if is(&["ROLLBACK", "SAVEPOINT", "RELEASE"]) {
+            return Err(invalid_migration(
+                "SQL migrations cannot use ROLLBACK or savepoints: write a function",
+            ));
+        }
+        // The whole migration is one transaction anyway.
+        if !is(&["BEGIN", "COMMIT", "END"]) {
+            self.all.push((Statement::from(sql), Origin::Line(line)));
         }
         Ok(())
-    }
-
-    pub(super) fn are_keys_off(&self) -> bool {
-        self.settings.get(ConnectionSetting::ForeignKeys) == Some(false)
     }
 }
 

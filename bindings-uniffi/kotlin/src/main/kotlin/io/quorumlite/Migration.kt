@@ -8,7 +8,7 @@ import kotlinx.coroutines.isActive
 import kotlinx.coroutines.withContext
 
 /**
- * A versioned database change. To rebuild a table, set `foreignKeysOff`: foreign keys are then
+ * A versioned database change. With `foreignKeysOff`, foreign keys are off while it runs, and
  * checked only at the end.
  *
  * @property version its position in the order of migrations, starting at 0.

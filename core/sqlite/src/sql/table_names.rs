@@ -1,0 +1,23 @@
+//! The names of the tables that a statement drops or renames.
+
+use super::{after_blanks, is_one_of, tokens, unquote};
+
+/// The table of a DROP TABLE, without its schema and quotes.
+pub fn dropped_table(sql: &str) -> Option<String> {
+    let name = *words_after(sql, "DROP")?.last()?;
+    Some(unquote(name).into_owned())
+}
+
+/// The name that an ALTER TABLE gives to its table, without quotes.
+pub(crate) fn new_table_name(sql: &str) -> Option<String> {
+    let [.., rename, to, name] = words_after(sql, "ALTER")?[..] else { return None };
+    let is_rename = is_one_of(rename, &["RENAME"]) && is_one_of(to, &["TO"]);
+    is_rename.then(|| unquote(name).into_owned())
+}
+
+/// The other tokens of a statement that begins with `verb` and TABLE.
+fn words_after<'a>(sql: &'a str, verb: &str) -> Option<Vec<&'a str>> {
+    let mut words = tokens(after_blanks(sql)).take_while(|token| *token != ";");
+    let is_match = is_one_of(words.next()?, &[verb]) && is_one_of(words.next()?, &["TABLE"]);
+    is_match.then(|| words.collect())
+}
