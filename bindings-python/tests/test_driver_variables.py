@@ -55,7 +55,7 @@ def insert():
         except sqlite3.OperationalError:
             time.sleep(0.01)
 threading.Thread(target=insert).start()
-print("saw the pending row" if has_seen_row.wait(seconds) else "locked out", flush=True)
+print("saw the pending row" if has_seen_row.wait(seconds) else "waited", flush=True)
 os.kill(follower, signal.SIGCONT)
 os._exit(0)
 """
@@ -80,22 +80,18 @@ def pair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[Machi
             machine.close()
 
 
-def second_writer(pair: list[Machine], driver: str, seconds: int, **variables: str) -> str:
+def second_writer(pair: list[Machine], driver: str, seconds: int) -> str:
     leader, follower = pair
     prefix, imports = DRIVERS[driver]
     command = [*prefix, sys.executable, "-c", imports + SECOND_WRITER]
-    done = leader.call(*command, str(follower.process.pid), str(seconds), **variables)
+    done = leader.call(*command, str(follower.process.pid), str(seconds))
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
 
 
-def test_by_default_the_next_writer_sees_a_pending_commit(pair: list[Machine]) -> None:
-    assert second_writer(pair, "dbapi2", seconds=30) == "saw the pending row"
-
-
 @pytest.mark.parametrize("driver", DRIVERS)
-def test_without_early_unlock_it_is_locked_out(pair: list[Machine], driver: str) -> None:
-    assert second_writer(pair, driver, seconds=1, QUORUMLITE_EARLY_UNLOCK="false") == "locked out"
+def test_the_next_writer_does_not_see_a_pending_commit(pair: list[Machine], driver: str) -> None:
+    assert second_writer(pair, driver, seconds=1) == "waited"
 
 
 @pytest.mark.parametrize("driver", ["dbapi2", "sqlite3 with the extension"])
@@ -121,7 +117,7 @@ def test_options_take_precedence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
         assert "'10000 session " in _quorumlite.driver_file(node._native, "session")[1]
 
 
-@pytest.mark.parametrize("name", ["EARLY_UNLOCK", "TIMEOUT", "CONSISTENCY"])
+@pytest.mark.parametrize("name", ["TIMEOUT", "CONSISTENCY"])
 def test_a_malformed_variable_is_refused(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -76,7 +76,6 @@ impl Database {
         let path = mount.path(FILES_DATABASE);
         let folder = mount.dir().join(FOLDER);
         private::create_dir_all(&folder).map_err(cannot("create", &folder))?;
-        let options = Options { early_unlock: false, ..options };
         checked(|| {
             let sqlite = Connection::open_with_flags_and_vfs(path, flags, quorumlite_vfs::NAME)?;
             sqlite.pragma_update(None, "quorumlite_options", options.to_string())?;

@@ -73,7 +73,7 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         | IgnoreEarlierReadLeases
         | ReadLeaseStartsAtGrant
         | ReadLeaseIgnoresSuspension => can_fail_over && plan.checks_read_leases,
-        KeepPendingPagesInCache | SkipEmptyCommitCheck => plan.repeats_writes,
+        SkipEmptyCommitCheck => plan.repeats_writes,
         EmptyCommitIgnoresReadLeases => {
             plan.repeats_writes && plan.flag_reads == Consistency::Acknowledged
         }

@@ -13,7 +13,7 @@ async fn a_node_that_cannot_apply_its_commit_fails_the_next_and_gives_up_the_loc
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
-    leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    leader.execute_batch(["CREATE TABLE t(a)", "CREATE TABLE u(a)"]).await.unwrap();
     let [first, second] = [Consistency::Linearizable, Consistency::None].map(|level| {
         follower.session(SessionOptions { consistency: Some(level), ..Default::default() }).unwrap()
     });
@@ -23,7 +23,7 @@ async fn a_node_that_cannot_apply_its_commit_fails_the_next_and_gives_up_the_loc
     let paused = follower.core_for_test().consensus.system_database().pause_apply();
     let others = async {
         // It gets the lock once the first commit is on its way, and builds on that.
-        for sql in ["BEGIN", "INSERT INTO t VALUES (2)"] {
+        for sql in ["BEGIN", "INSERT INTO u VALUES (2)"] {
             second.execute(sql, ()).await.unwrap();
         }
         let (later, written) = tokio::join!(
@@ -35,7 +35,8 @@ async fn a_node_that_cannot_apply_its_commit_fails_the_next_and_gives_up_the_loc
         assert_eq!(later.map(drop).unwrap_err().conflict_cause(), Some(ConflictCause::StaleBase));
     };
     tokio::join!(first.execute("COMMIT", ()), others).0.unwrap();
-    let rows = leader.query("SELECT group_concat(a) FROM t", ()).await.unwrap();
+    let all = "SELECT group_concat(a) FROM (SELECT a FROM t UNION SELECT a FROM u)";
+    let rows = leader.query(all, ()).await.unwrap();
     assert_eq!(rows.get(0).unwrap()[0].as_str(), Some("1,3"));
     close(nodes).await;
 }

@@ -45,26 +45,31 @@ async fn take_read_lease(node: &Node) {
     .await;
 }
 
-/// Inserts row 7 three times while another node's insert of it is pending. Returns the result of
-/// the last commit, or `None` if an attempt has not got the write lock or has not seen the row.
-fn retry_behind_pending_row(node: &Node) -> Option<rusqlite::Result<()>> {
+/// Inserts row 7 three times while another node's insert of it is pending. Returns whether an
+/// attempt has seen the row, or `None` if one has not got the write lock or has inserted it.
+fn retry_behind_pending_row(node: &Node) -> Option<bool> {
     let lock_wait = Duration::from_secs(5);
     let db = driver::open_with(node, Consistency::Acknowledged, lock_wait);
     db.busy_timeout(lock_wait).unwrap();
     db.execute_batch("BEGIN IMMEDIATE").ok()?;
-    // From here on, each attempt ends with a wait for the pending commit, which times out.
+    // From here on, each attempt waits for the pending commit, and times out.
     driver::set_options(&db, node, Consistency::Acknowledged, SHORT);
-    for _ in 0..2 {
-        db.execute_batch("INSERT INTO t VALUES (7, 0)").err()?;
-        _ = db.execute_batch("ROLLBACK");
-        db.execute_batch("BEGIN IMMEDIATE").ok()?;
+    for verb in ["INSERT", "INSERT", "INSERT OR IGNORE"] {
+        if db.is_autocommit() {
+            db.execute_batch("BEGIN IMMEDIATE").ok()?;
+        }
+        let inserted = db.execute(&format!("{verb} INTO t VALUES (7, 0)"), []);
+        match inserted.map_err(|error| error.sqlite_error_code()) {
+            Ok(0) | Err(Some(rusqlite::ErrorCode::ConstraintViolation)) => return Some(true),
+            Ok(_) => return None,
+            Err(_) => {}
+        }
     }
-    let inserted = db.execute("INSERT OR IGNORE INTO t VALUES (7, 0)", []).ok()?;
-    (inserted == 0).then(|| db.execute_batch("COMMIT"))
+    Some(false)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pending_row_in_the_cache_is_not_taken_for_saved() {
+async fn the_pending_row_of_another_node_is_not_taken_for_saved() {
     // A leader that loses large packets soon resigns, on a busy machine before the last attempt.
     eventually("three attempts behind the pending row", || async {
         let cluster = start().await;
@@ -79,16 +84,16 @@ async fn a_pending_row_in_the_cache_is_not_taken_for_saved() {
         // The leader's heartbeats go on. The lock comes to it with the pending insert.
         cluster.hold_back(|packet| packet.from == 0 && packet.bytes > 1400);
         let insert = tokio::spawn(async move { other.execute("COMMIT", ()).await });
-        let committed = retries.await.unwrap();
-        if let Some(Ok(())) = committed {
+        let has_seen_row = retries.await.unwrap();
+        if has_seen_row == Some(true) {
             let count = "SELECT count(*) FROM t WHERE id = 7";
             let rows = query(leader, count, Consistency::None).await.unwrap();
-            assert_eq!(integer(&rows), 1, "the commit has returned without the row");
+            assert_eq!(integer(&rows), 1, "the driver has seen a row that is not committed");
         }
         cluster.heal();
         _ = insert.await.unwrap();
         cluster.close().await;
-        committed.map(drop)
+        (has_seen_row == Some(false)).then_some(())
     })
     .await;
 }

@@ -32,7 +32,7 @@ async fn insert_after_a_commit_that_a_failover_loses(begin: Option<&str>) {
             let Some(begin) = begin else { return drop(node.execute(sql, ()).await.unwrap()) };
             run(&second, begin).await;
             if second.in_transaction() {
-                // It has run on the pending row, so its transaction cannot go on.
+                // It has waited for the pending row, so its transaction cannot go on.
                 assert_eq!(
                     fails(&second, sql).await.conflict_cause(),
                     Some(ConflictCause::StaleBase)
@@ -62,6 +62,35 @@ async fn an_insert_gets_no_uniqueness_error_for_a_row_whose_commit_fails() {
         Box::pin(insert_after_a_commit_that_a_failover_loses(Some("SELECT 1"))),
         Box::pin(insert_after_a_commit_that_a_failover_loses(None)),
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drivers_retry_learns_nothing_from_a_commit_that_a_failover_loses() {
+    const INSERT: &str = "INSERT INTO t VALUES (1, 'paid')";
+    let cluster = Partitions::start(|_, config| config).await;
+    let node = &cluster.nodes[0];
+    node.execute(CREATE, ()).await.unwrap();
+    let [db, other] = [(); 2].map(|()| driver::open(node));
+    // The first commit of a driver may change the header, and would then keep the lock.
+    db.execute_batch(&format!("INSERT INTO t VALUES (0, 0); BEGIN IMMEDIATE; {INSERT}")).unwrap();
+    cluster.hold_back(|packet| packet.from == 0);
+    time_out(&db, node);
+
+    driver::set_options(&other, node, Consistency::None, Duration::from_millis(50));
+    for db in [&db, &other] {
+        db.busy_timeout(Duration::from_millis(50)).unwrap();
+        for sql in [INSERT, "BEGIN IMMEDIATE; SELECT v FROM t WHERE id = 1"] {
+            let error = db.execute_batch(sql).expect_err(sql);
+            assert_ne!(error.sqlite_error_code(), Some(rusqlite::ErrorCode::ConstraintViolation));
+        }
+    }
+    cluster.replace_leader().await;
+    cluster.nodes[1].execute("INSERT INTO t VALUES (2, 'other')", ()).await.unwrap();
+    cluster.heal();
+    eventually("a retry that succeeds", || async { driver::open(node).execute_batch(INSERT).ok() })
+        .await;
+    drop([db, other]);
+    cluster.close().await;
 }
 
 /// Updates a row on three threads, while a fourth keeps exceeding the limit.
@@ -117,22 +146,28 @@ fn time_out(db: &Connection, node: &Node) {
 async fn a_deadline_ends_only_the_wait_of_its_own_caller() {
     let cluster = Partitions::start(|_, config| config).await;
     let node = &cluster.nodes[1];
-    node.execute(CREATE, ()).await.unwrap();
+    // Each writer has a page of its own, so none waits for the commit before it.
+    for table in ["a", "b", "c"] {
+        let create = format!("CREATE TABLE {table} AS SELECT zeroblob(3000) AS v");
+        node.execute(create, ()).await.unwrap();
+    }
     let [first, patient, last] = [(); 3].map(|()| driver::open(node));
-    let insert = "BEGIN IMMEDIATE; INSERT INTO t(v) VALUES (randomblob(3000))";
+    let update = |table| format!("BEGIN IMMEDIATE; UPDATE {table} SET v = randomblob(3000)");
     cluster.hold_back(|packet| packet.from == 1 && packet.bytes > 1400);
 
-    first.execute_batch(insert).unwrap();
+    first.execute_batch(&update("a")).unwrap();
     time_out(&first, node);
-    patient.execute_batch(insert).unwrap();
+    patient.execute_batch(&update("b")).unwrap();
     let patient = spawn_blocking(move || patient.execute_batch("COMMIT"));
-    last.execute_batch(insert).unwrap();
+    last.execute_batch(&update("c")).unwrap();
     time_out(&last, node);
     cluster.heal();
 
     patient.await.unwrap().expect("the patient caller commits");
     let reader = connect(node).await;
-    let count = || number(&reader, "SELECT count(*) FROM t");
+    let changed = "SELECT count(*) FROM (SELECT v FROM a UNION ALL SELECT v FROM b) \
+                   WHERE v <> zeroblob(3000)";
+    let count = || number(&reader, changed);
     eventually("both rows", || async { (count().await >= 2).then_some(()) }).await;
     drop([first, last]);
     cluster.close().await;

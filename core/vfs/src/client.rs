@@ -132,7 +132,7 @@ fn grace_time(call: &Call) -> Option<Duration> {
         // The active instance of `quorumlite run` must not continue after a commit that may be
         // lost, because some drivers ignore the result.
         Call::Commit(commit) if commit.fence.is_none() => Some(COMMIT_GRACE_TIME),
-        Call::AwaitChunks(_) => Some(COMMIT_GRACE_TIME),
+        Call::AwaitChunks(_) | Call::AwaitPending(_) => Some(COMMIT_GRACE_TIME),
         _ => None,
     }
 }

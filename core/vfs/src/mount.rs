@@ -42,8 +42,6 @@ pub struct Options {
     pub timeout: Duration,
     /// What a read transaction must include. `None` reads the files as they are.
     pub consistency: Consistency,
-    /// Whether the write lock passes on before a commit is durable, so that commits share a sync.
-    pub early_unlock: bool,
     /// If set, commits fail once this is no longer the active instance of the application.
     pub fence: Option<i64>,
 }
@@ -87,7 +85,7 @@ struct Cache {
 impl Default for Options {
     fn default() -> Options {
         let timeout = Duration::from_secs(10);
-        Options { timeout, consistency: Consistency::Acknowledged, early_unlock: true, fence: None }
+        Options { timeout, consistency: Consistency::Acknowledged, fence: None }
     }
 }
 
@@ -95,7 +93,6 @@ impl Options {
     fn overridden_by(mut self, variables: Variables) -> Options {
         self.timeout = variables.timeout.unwrap_or(self.timeout);
         self.consistency = variables.consistency.unwrap_or(self.consistency);
-        self.early_unlock = variables.early_unlock.unwrap_or(self.early_unlock);
         self
     }
 }
@@ -103,9 +100,9 @@ impl Options {
 /// The text that the environment has, and that `PRAGMA quorumlite_options` takes.
 impl fmt::Display for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Options { timeout, consistency, early_unlock, fence } = self;
+        let Options { timeout, consistency, fence } = self;
         let fence = fence.map_or("-".to_owned(), |fence| fence.to_string());
-        write!(f, "{} {} {early_unlock} {fence}", timeout.as_millis(), consistency.as_str())
+        write!(f, "{} {} {fence}", timeout.as_millis(), consistency.as_str())
     }
 }
 
@@ -113,14 +110,12 @@ impl FromStr for Options {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Options, ()> {
-        let [timeout, consistency, early_unlock, fence] = text.split(' ').collect::<Vec<_>>()[..]
-        else {
+        let [timeout, consistency, fence] = text.split(' ').collect::<Vec<_>>()[..] else {
             return Err(());
         };
         Ok(Options {
             timeout: Duration::from_millis(timeout.parse().map_err(drop)?),
             consistency: consistency.parse().map_err(drop)?,
-            early_unlock: early_unlock.parse().map_err(drop)?,
             fence: fence.parse().ok(),
         })
     }

@@ -71,7 +71,8 @@ impl Native {
     }
 
     /// Says that the connection runs the single writes of all machines. Neither a reader on this
-    /// one nor a connection in exclusive locking mode delays it then.
+    /// one nor a connection in exclusive locking mode delays it then. It also sees pending commits,
+    /// so its results must be held back until its own commit.
     pub fn set_runs_single_writes(&mut self) {
         self.connection().runs_single_writes = true;
     }
@@ -140,13 +141,5 @@ impl Native {
     pub fn is_lock_wanted(&mut self) -> bool {
         let reply = self.connection().call(Call::IsLockWanted(Empty {}));
         reply.map_or(true, |reply| reply.is_lock_wanted)
-    }
-
-    /// Waits for the outcome of the pending commits that the transaction has read.
-    ///
-    /// # Errors
-    /// `CONFLICT` if one has failed.
-    pub fn settle(&mut self) -> Result<()> {
-        self.connection().settle()
     }
 }

@@ -14,8 +14,6 @@ pub struct Variables {
     pub timeout: Option<Duration>,
     /// `QUORUMLITE_CONSISTENCY`.
     pub consistency: Option<Consistency>,
-    /// `QUORUMLITE_EARLY_UNLOCK`.
-    pub early_unlock: Option<bool>,
 }
 
 impl Variables {
@@ -26,9 +24,6 @@ impl Variables {
         Ok(Variables {
             timeout: read("QUORUMLITE_TIMEOUT", "a positive number of seconds", parse_seconds)?,
             consistency: read("QUORUMLITE_CONSISTENCY", levels, |text| text.parse().ok())?,
-            early_unlock: read("QUORUMLITE_EARLY_UNLOCK", "true or false", |text| {
-                text.parse().ok()
-            })?,
         })
     }
 }

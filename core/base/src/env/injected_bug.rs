@@ -88,7 +88,7 @@ bugs! {
     KeepHalfBatch,
     /// An optimistic transaction's results are not compared when it runs again.
     SkipDigest,
-    /// An error is reported although it may be due to a pending commit.
+    /// An application's writer sees pending pages.
     AcknowledgeDirtyRead,
     /// The write lock's lease is kept until its node releases it.
     LeaseNeverExpires,
@@ -192,8 +192,6 @@ bugs! {
     MoveStaleSnapshot,
     /// A reader sees pending pages.
     ReadPendingPages,
-    /// A transaction trusts the pending pages that an earlier one has left in SQLite's cache.
-    KeepPendingPagesInCache,
     /// A transaction that changes no page commits without a check of its version.
     SkipEmptyCommitCheck,
     /// A transaction that changes no page returns before its version is acknowledged.

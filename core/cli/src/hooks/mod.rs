@@ -24,8 +24,7 @@ use crate::failure::unusable;
 /// The variable with the path of the extension.
 pub const EXTENSION: &str = "QUORUMLITE_EXTENSION";
 /// These are stored too. None of them is a secret.
-const STORED: [&str; 3] =
-    ["QUORUMLITE_TIMEOUT", "QUORUMLITE_CONSISTENCY", "QUORUMLITE_EARLY_UNLOCK"];
+const STORED: [&str; 2] = ["QUORUMLITE_TIMEOUT", "QUORUMLITE_CONSISTENCY"];
 
 const PRELOAD: &str = "preload.cjs";
 const SCRIPTS: [(&str, &str); 4] = [

@@ -23,8 +23,6 @@ pub struct Variables {
     pub node: NodeOptions,
     #[command(flatten)]
     pub discovery: DiscoveryArgs,
-    #[arg(long)]
-    early_unlock: Option<bool>,
 }
 
 impl Variables {
@@ -48,7 +46,7 @@ impl Variables {
     #[cfg(target_os = "linux")]
     pub fn of_node() -> Vec<String> {
         const SECRETS: [&str; 4] = ["SECRET", "TOKEN", "BACKUP_KEY", "BACKUP_OLD_KEYS"];
-        const SHARED: [&str; 4] = ["NODE_ID", "TIMEOUT", "CONSISTENCY", "EARLY_UNLOCK"];
+        const SHARED: [&str; 3] = ["NODE_ID", "TIMEOUT", "CONSISTENCY"];
         let command = Variables::augment_args(Command::new("quorumlite"));
         let options = command.get_arguments().map(|arg| arg.get_id().as_str().to_uppercase());
         let own = options.filter(|name| !SHARED.contains(&name.as_str()));
@@ -67,7 +65,6 @@ impl Variables {
         quorumlite::pages::Options {
             timeout: self.node.timeout.unwrap_or(DEFAULT_TIMEOUT),
             consistency: self.node.consistency.unwrap_or(Consistency::Acknowledged),
-            early_unlock: self.early_unlock.unwrap_or(true),
             fence: None,
         }
     }

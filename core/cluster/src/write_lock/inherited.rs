@@ -3,8 +3,7 @@
 //!
 //! The leader passes the lease on as soon as those commits are in its own log, and sends them with
 //! the grant. The node **inherits** them as pending commits, so the rules for its own pending
-//! commits apply: only a writer sees their pages, and a result that depends on them waits for their
-//! outcome.
+//! commits apply: a result that depends on their pages waits for their outcome.
 //!
 //! The next leader may lack them. That is safe, because every commit names the version on which it
 //! has built, and a leader refuses a version that is not the last in its log. The transactions get

@@ -238,7 +238,13 @@ impl Patience {
     /// When a request that began at `start` gives up, unless the lock makes progress.
     fn limit(&self, lock: &Lock, start: Instant) -> Instant {
         if lock.is_held() {
-            return (lock.progressed + STALL_TIME).max(start + self.local);
+            let stalled = (lock.progressed + STALL_TIME).max(start + self.local);
+            // A holder that needs a page of a pending commit waits for that, which is no stall.
+            return match lock.pending.head() {
+                None => stalled,
+                Some(_) if self.is_early => stalled.max(lock.progressed + EARLY_COMMIT_WAIT),
+                Some(_) => stalled.max(start + self.remote),
+            };
         }
         // The request waits for the lease, or for the outcome of a pending commit.
         let lease_wait = EARLY_LEASE_WAIT + 4 * self.round_trip;

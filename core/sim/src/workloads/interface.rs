@@ -203,8 +203,7 @@ async fn connect(client: &Client, consistency: Consistency) -> Option<Connection
             return None;
         }
         let timeout = client::timeout();
-        let early_unlock = !rng::one_in(8);
-        let options = Options { timeout, consistency, early_unlock, ..Options::default() };
+        let options = Options { timeout, consistency, ..Options::default() };
         pages::allow(connection.busy_timeout(timeout))?;
         pages::allow(connection.pragma_update(None, "quorumlite_options", options.to_string()))?;
         if rng::one_in(3) {

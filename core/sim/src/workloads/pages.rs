@@ -108,8 +108,7 @@ impl Client {
         let path = path(caller(), &format!("{database}.db"));
         let connection = Connection::open_with_flags_and_vfs(path, OpenFlags::default(), VFS_NAME)?;
         connection.busy_timeout(timeout())?;
-        let options =
-            Options { timeout: timeout(), early_unlock: !rng::one_in(8), ..Options::default() };
+        let options = Options { timeout: timeout(), ..Options::default() };
         connection.pragma_update(None, "quorumlite_options", options.to_string())?;
         if !connection.table_exists(None, "head")? {
             connection.execute_batch(SCHEMA)?;

@@ -1,14 +1,16 @@
 //! Clients insert the same name into a unique column at once. Some of their commits are bound to
-//! fail, while the next holder of the write lock already sees their rows. An insert may be refused
-//! only for a row that commits.
+//! fail, while the write lock has already passed on. An insert may be refused only for a row that
+//! commits, through a driver too.
 
 use std::collections::BTreeSet;
 
 use quorumlite::{Consistency, ErrorKind, Result, SessionOptions};
+use rusqlite::ErrorCode::ConstraintViolation;
 use tokio::time::sleep;
 
 use super::client::{self, Client};
 use super::connection::Connection;
+use super::interface::{self, Failure, Interface};
 use super::{histories, process};
 use crate::invariants::exactly_once::{Ledger, Outcome, check_repeat};
 use crate::rng;
@@ -32,8 +34,27 @@ pub async fn step(client: &Client) -> Option<()> {
         claims.last_name
     };
     let client = &client.expecting(&[ErrorKind::Constraint, ErrorKind::Forbidden]);
-    tokio::join!(claim(client, name), claim(client, name), claim(client, name));
+    let other = claim_through_any_interface(client, name);
+    tokio::join!(claim(client, name), claim(client, name), claim(client, name), other);
     Some(())
+}
+
+async fn claim_through_any_interface(client: &Client, name: i64) {
+    let Some(interface) = Interface::open(client).await else { return };
+    let claim = histories().unique.ledger.begin();
+    let sql = format!("INSERT INTO logins VALUES ({name}, {claim})");
+    let answer = interface.write("SELECT count(*) FROM logins", &sql).await;
+    interface.close().await;
+    let is_duplicate = match &answer {
+        Err(Failure::Native(error)) => error.kind() == ErrorKind::Constraint,
+        Err(Failure::Driver(error)) => error.sqlite_error_code() == Some(ConstraintViolation),
+        _ => false,
+    };
+    let claims = &mut histories().unique;
+    claims.ledger.end(claim, interface::outcome(&answer));
+    if is_duplicate {
+        claims.refused.insert(name);
+    }
 }
 
 async fn claim(client: &Client, name: i64) {

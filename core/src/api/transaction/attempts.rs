@@ -52,8 +52,10 @@ impl Attempts {
             let result = match within(&transaction, work(transaction.clone())).await {
                 Ok(value) if transaction.is_over() => Ok(value),
                 Ok(value) => transaction.commit().await.map(|_| value),
-                // The error is void if it was caused by changes that did not commit.
-                Err(error) => transaction.try_rollback().await.and(Err(error)),
+                Err(error) => {
+                    transaction.rollback().await;
+                    Err(error)
+                }
             };
             match result {
                 Err(error) if is_conflict(&error) && self.prepare_retry(&transaction).await => {}

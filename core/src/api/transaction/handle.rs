@@ -321,24 +321,17 @@ impl Transaction {
 
     /// Discards the transaction's writes and ends it. Idempotent.
     pub async fn rollback(&self) {
-        _ = self.try_rollback().await;
-    }
-
-    /// As [`Transaction::rollback`]. Fails with `Conflict` if the transaction has seen changes that
-    /// did not commit.
-    pub(crate) async fn try_rollback(&self) -> Result<()> {
         if self.check().is_err() {
-            return Ok(());
+            return;
         }
         if let Some(streams) = &self.streams {
             streams.end();
         }
-        let rolled_back = self.connection.call(|state, _| {
-            let result = state.roll_back();
-            state.abort(result.clone().err().unwrap_or_else(over));
-            result
-        });
-        rolled_back.await.or_else(|error| if is_conflict(&error) { Err(error) } else { Ok(()) })
+        let roll_back = |state: &mut State, _: &Limits| {
+            state.abort(over());
+            Ok(())
+        };
+        _ = self.connection.call(roll_back).await;
     }
 
     /// The index that [`Transaction::commit`] returned, or `None` before then. Useful on a clone

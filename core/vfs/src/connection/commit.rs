@@ -192,8 +192,7 @@ impl Connection {
 
     /// Whether the transaction has yet to send its commit, even if it has changed no page.
     pub(crate) fn must_commit(&self) -> bool {
-        let is_unchecked = InjectedBug::SkipEmptyCommitCheck.is_active()
-            || (InjectedBug::KeepPendingPagesInCache.is_active() && self.snapshot.has_pending());
+        let is_unchecked = InjectedBug::SkipEmptyCommitCheck.is_active();
         let is_read = self.attachment.counts_as_read || is_unchecked;
         let needs_node = self.attachment.is_logged() || !is_read;
         self.phase == Phase::Writing && !self.is_speculative && needs_node
@@ -253,7 +252,7 @@ fn new_commit(change: Change, options: Options, attachment: Attachment) -> Commi
     // A commit with pages is found in the log by its version.
     let needs_id = change.state.is_none() && attachment.is_logged();
     Commit {
-        keeps_lock: change.is_chunk || !options.early_unlock,
+        keeps_lock: change.is_chunk,
         change: Some(change),
         conditions: attachment.conditions,
         receipts: attachment.receipts,

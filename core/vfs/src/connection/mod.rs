@@ -8,8 +8,8 @@
 //!
 //! Invariants:
 //! - SQLite's page cache is dropped unless it holds the version that a transaction reads.
-//! - Only a transaction that has asked for the write lock sees a pending page, other than the first
-//!   one. It does not end before the outcome of that commit is known.
+//! - SQLite gets no page of a commit that may still fail, except for the leader's single writes.
+//!   Their transaction does not end before the outcome of that commit is known.
 //! - A commit names the version on which it ran, so safety does not depend on the lock.
 //! - A write transaction that changes no page commits too, because it may have found its work done
 //!   in a version that is outdated or pending.

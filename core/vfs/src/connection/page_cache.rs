@@ -3,8 +3,6 @@
 //! The VFS cannot look into that cache. It notes each page that SQLite reads or commits, and can
 //! make SQLite drop all of them when a transaction begins.
 
-use quorumlite_base::env::InjectedBug;
-
 const WORDS: usize = 512;
 
 pub(super) struct PageCache {
@@ -23,7 +21,7 @@ impl PageCache {
 
     /// Prepares for a transaction that reads `version`. Returns whether SQLite must drop its cache.
     pub(super) fn begin(&mut self, version: u64) -> bool {
-        if self.has_pending_pages && !InjectedBug::KeepPendingPagesInCache.is_active() {
+        if self.has_pending_pages {
             self.invalidate();
         }
         self.has_pending_pages = false;

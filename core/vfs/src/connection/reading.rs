@@ -256,8 +256,7 @@ impl Connection {
         if self.read_overlay(number, page)? {
             return Ok(());
         }
-        // The first page has nothing of a pending commit but the size and the free list.
-        if number != 1 && self.snapshot.is_unsettled(number) {
+        if self.snapshot.is_unsettled(number) {
             self.allow_pending_page()?;
         }
         self.pin_again()?;

@@ -13,7 +13,7 @@ fn connect_behind_pending(node: &Node, succeeds: bool) -> Connection {
 }
 
 #[test]
-fn only_a_writer_sees_a_pending_commit() {
+fn only_a_writer_waits_for_a_pending_commit() {
     in_each_mode(|node| {
         let connection = connect_behind_pending(node, true);
         assert_eq!(number(&connection, "SELECT n FROM t"), 0);
@@ -23,11 +23,12 @@ fn only_a_writer_sees_a_pending_commit() {
 }
 
 #[test]
-fn a_writer_fails_with_the_pending_commit_even_if_it_changes_nothing() {
-    for sql in ["UPDATE t SET n = n + 10", "UPDATE t SET n = 1 WHERE n = 0"] {
+fn a_writer_gets_no_page_of_a_failed_commit() {
+    for sql in ["UPDATE t SET n = n + 10", "BEGIN IMMEDIATE; SELECT n FROM t"] {
         in_each_mode(|node| {
             let connection = connect_behind_pending(node, false);
-            assert_eq!(failure(&connection, sql), ffi::SQLITE_IOERR_WRITE);
+            assert_eq!(failure(&connection, sql), ffi::SQLITE_IOERR_READ);
+            assert!(connection.is_autocommit());
             assert_eq!(number(&connection, "SELECT n FROM t"), 0);
             assert_eq!(node.stored("SELECT n FROM t"), 0);
         });
@@ -35,26 +36,36 @@ fn a_writer_fails_with_the_pending_commit_even_if_it_changes_nothing() {
 }
 
 #[test]
-fn a_rollback_leaves_no_page_of_a_failed_commit_in_the_cache() {
+fn a_writer_does_not_learn_the_size_after_a_failed_commit() {
     in_each_mode(|node| {
-        let connection = connect_behind_pending(node, false);
-        connection.execute_batch("BEGIN IMMEDIATE").unwrap();
-        assert_eq!(number(&connection, "SELECT n FROM t"), 1);
-        connection.execute_batch("ROLLBACK").unwrap();
-        assert_eq!(number(&connection, "SELECT n FROM t"), 0);
+        let connection = node.connect();
+        node.set_next_fate(Fate::Pending { succeeds: false });
+        node.connect().execute_batch("UPDATE t SET data = zeroblob(20000)").unwrap();
+        connection.execute_batch("BEGIN IMMEDIATE; PRAGMA page_count").unwrap_err();
     });
 }
 
 #[test]
-fn a_writer_waits_for_the_outcome_only_if_it_has_read_a_pending_page() {
+fn a_writer_of_other_pages_does_not_wait_but_fails_with_the_pending_commit() {
+    for sql in ["UPDATE other SET n = n + 10", "UPDATE other SET n = 1 WHERE n = 7"] {
+        in_each_mode(|node| {
+            let connection = connect_behind_pending(node, false);
+            connection.execute_batch(&format!("BEGIN IMMEDIATE; {sql}")).unwrap();
+            assert_eq!(failure(&connection, "COMMIT"), ffi::SQLITE_IOERR_WRITE);
+            assert_eq!(node.stored("SELECT n FROM other"), 0);
+        });
+    }
+}
+
+#[test]
+fn the_single_writes_leave_no_page_of_a_failed_commit_in_the_cache() {
     in_each_mode(|node| {
         let connection = connect_behind_pending(node, false);
-        let mut native = native(&connection);
+        native(&connection).set_runs_single_writes();
         connection.execute_batch("BEGIN IMMEDIATE").unwrap();
-        number(&connection, "SELECT n FROM other");
-        native.settle().unwrap();
-        number(&connection, "SELECT n FROM t");
-        native.settle().unwrap_err();
+        assert_eq!(number(&connection, "SELECT n FROM t"), 1);
+        connection.execute_batch("ROLLBACK").unwrap();
+        assert_eq!(number(&connection, "SELECT n FROM t"), 0);
     });
 }
 
@@ -69,10 +80,7 @@ fn a_transaction_that_has_locked_early_but_only_reads_gets_no_page_of_a_failed_c
         teacher.execute_batch("UPDATE other SET n = 1; COMMIT").unwrap();
 
         let connection = connect_behind_pending(node, false);
-        // That includes a page which an earlier write transaction has left in SQLite's cache.
-        connection.execute_batch("BEGIN IMMEDIATE").unwrap();
-        assert_eq!(number(&connection, "SELECT n FROM t"), 1);
-        connection.execute_batch("ROLLBACK; BEGIN").unwrap();
+        connection.execute_batch("BEGIN").unwrap();
         assert_eq!(failure(&connection, &read), ffi::SQLITE_IOERR_READ);
     });
 }
