@@ -21,6 +21,7 @@ pub struct FeedOptions {
     pub max_bytes: Option<f64>,
     pub webhook: Option<Webhook>,
     pub databases: Option<Vec<String>>,
+    pub lossy: Option<bool>,
 }
 
 /// See `Webhook` in `ts/changes.ts`.
@@ -47,6 +48,7 @@ pub fn create_feed(node: &NativeNode, name: String, o: FeedOptions, cancel: Canc
             max_bytes: o.max_bytes.map(|bytes| bytes as u64),
             webhook: o.webhook.map(webhook).transpose()?,
             databases: o.databases,
+            lossy: o.lossy.unwrap_or_default(),
         };
         node.create_feed(&name, options).await
     })

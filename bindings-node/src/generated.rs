@@ -689,6 +689,7 @@ pub struct FeedInfo {
     pub paused: bool,
     pub error: Option<String>,
     pub databases: Vec<String>,
+    pub lossy: bool,
 }
 
 impl From<quorumlite::FeedInfo> for FeedInfo {
@@ -707,6 +708,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             paused: from.paused,
             error: from.error,
             databases: from.databases,
+            lossy: from.lossy,
         }
     }
 }

@@ -74,14 +74,14 @@ test("after an abort, a standby continues from the last acknowledgement", async 
 });
 
 test("feed options are validated and listed", async (t) => {
-  const node = await withFeed(t, { tables: ["t"], maxBytes: 2 ** 33 });
+  const node = await withFeed(t, { tables: ["t"], maxBytes: 2 ** 33, lossy: true });
   await assert.rejects(node.createFeed("g", { tables: "t" }), TypeError);
   await assert.rejects(node.createFeed("g", { maxBytes: -1 }), RangeError);
   const webhook = { url: "http://127.0.0.1/", format: "xml" };
   await assert.rejects(node.createFeed("g", { webhook }), { code: "CONFIG_FEED" });
   await assert.rejects(node.resumeFeed("g"), { code: "CONFIG_FEED_UNKNOWN" });
-  const listed = (await node.feeds()).map((f) => [f.name, f.tables, f.maxBytes, f.webhookUrl]);
-  assert.deepEqual(listed, [["f", ["t"], 2 ** 33, null]]);
+  const listed = (await node.feeds()).map((f) => [f.name, f.tables, f.maxBytes, f.webhookUrl, f.lossy]);
+  assert.deepEqual(listed, [["f", ["t"], 2 ** 33, null, true]]);
 });
 
 test("a webhook uses the given URL, credential and format", { timeout: 30_000 }, async (t) => {

@@ -8,12 +8,14 @@ export interface FeedOptions extends SignalOptions {
   tables?: readonly string[] | undefined;
   /** Starts the feed with the existing schema and rows. */
   snapshot?: boolean | undefined;
-  /** The limit on unacknowledged changes, in bytes; 1 GiB by default. A feed that exceeds it is lost. */
+  /** The limit on unacknowledged changes, in bytes; 1 GiB by default. A write that would exceed it fails. */
   maxBytes?: number | undefined;
   /** Where the cluster sends the changes. Such a feed has no other consumer. */
   webhook?: Webhook | undefined;
   /** Names or patterns, such as `users/*`, of the databases to follow instead of `main`, including future ones. */
   databases?: readonly string[] | undefined;
+  /** At `maxBytes`, loses the feed and its changes instead of failing writes with `BUSY_FEED_FULL`. */
+  lossy?: boolean | undefined;
 }
 
 /** An HTTP endpoint that receives the changes of a feed. */

@@ -17,7 +17,7 @@ const checkPosition = check.wholeNumber("the position of a commit");
  * A consumer from `node.feed`. One consumer of a feed is active in the cluster; the others wait in
  * `next` until it closes or its process dies. Nothing is acknowledged automatically.
  *
- * `next` rejects with `CONFIG_FEED_LOST` once the feed has exceeded its size limit, and with
+ * `next` rejects with `CONFIG_FEED_LOST` once the feed has discarded its changes, and with
  * `CONFIG_FEED_UNKNOWN` once it is dropped. After `CONFLICT_FEED`, discard the unacknowledged
  * commits: another consumer may have processed them.
  */
@@ -89,7 +89,7 @@ function checkNames(v: unknown, name: string): string[] {
 
 /** Validates the options and creates a feed. */
 export async function createFeed(node: NativeNode, name: string, options: unknown): Promise<void> {
-  const names = ["tables", "snapshot", "maxBytes", "webhook", "databases", "signal"] as const;
+  const names = ["tables", "snapshot", "maxBytes", "webhook", "databases", "lossy", "signal"] as const;
   const o = check.options(options, "createFeed", names);
   const checked = {
     tables: check.optional(o.tables, "tables", checkNames),
@@ -97,6 +97,7 @@ export async function createFeed(node: NativeNode, name: string, options: unknow
     maxBytes: check.optional(o.maxBytes, "maxBytes", check.bytes),
     webhook: check.optional(o.webhook, "webhook", checkWebhook),
     databases: check.optional(o.databases, "databases", checkNames),
+    lossy: check.optional(o.lossy, "lossy", check.boolean),
   };
   await call(check.signal(o.signal), (cancel) => native.createFeed(node, name, checked, cancel));
 }

@@ -29,6 +29,7 @@ pub(crate) fn create_feed(
     max_bytes: Any<'_, '_>,
     webhook: Any<'_, '_>,
     databases: Any<'_, '_>,
+    lossy: Any<'_, '_>,
 ) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     let name = convert::required_text("name", name)?;
@@ -38,6 +39,7 @@ pub(crate) fn create_feed(
         max_bytes: convert::byte_count("max_bytes", max_bytes)?,
         webhook: if webhook.is_none() { None } else { Some(to_webhook(webhook)?) },
         databases: databases.extract::<Option<Vec<String>>>()?,
+        lossy: convert::boolean("lossy", lossy)?,
     };
     let work = async move { node.create_feed(&name, options).await.map(|()| Success::Done) };
     Operation::start_inline(py, &call, work)

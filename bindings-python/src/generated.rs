@@ -552,6 +552,7 @@ pub(crate) struct FeedInfo {
     pub paused: bool,
     pub error: Option<String>,
     pub databases: Vec<String>,
+    pub lossy: bool,
 }
 
 impl From<quorumlite::FeedInfo> for FeedInfo {
@@ -570,6 +571,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             paused: from.paused,
             error: from.error,
             databases: from.databases,
+            lossy: from.lossy,
         }
     }
 }
@@ -887,6 +889,7 @@ impl<'py> IntoPyObject<'py> for FeedInfo {
         dict.set_item("paused", self.paused)?;
         dict.set_item("error", self.error)?;
         dict.set_item("databases", self.databases)?;
+        dict.set_item("lossy", self.lossy)?;
         Ok(dict)
     }
 }

@@ -84,6 +84,16 @@ def test_options(node: quorumlite.Node, free_port: Callable[[], int]) -> None:
     assert (info.name, info.tables, info.max_bytes, info.webhook_url) == ("f", ["t"], 2**24, url)
 
 
+def test_a_full_feed_fails_writes_unless_it_is_lossy(node: quorumlite.Node) -> None:
+    node.create_feed("lossy", max_bytes=1, lossy=True)
+    node.execute(INSERT)
+    assert [(feed.lossy, feed.lost) for feed in node.feeds()] == [(True, True)]
+    node.create_feed("full", max_bytes=1)
+    with pytest.raises(quorumlite.BusyError, match='"full"') as caught:
+        node.execute(INSERT)
+    assert caught.value.code == "BUSY_FEED_FULL"
+
+
 def test_cancellation_loses_no_commit() -> None:
     async def main() -> None:
         async with aio.open(":memory:") as node:

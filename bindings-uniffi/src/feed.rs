@@ -32,6 +32,7 @@ impl TryFrom<Webhook> for quorumlite::Webhook {
 #[uniffi::export]
 impl NativeNode {
     /// Creates a feed, unless it exists with the same definition.
+    #[allow(clippy::too_many_arguments, reason = "one for each option")]
     pub async fn create_feed(
         &self,
         name: String,
@@ -40,10 +41,11 @@ impl NativeNode {
         max_bytes: Option<u64>,
         webhook: Option<Webhook>,
         databases: Option<Vec<String>>,
+        lossy: bool,
     ) -> Result<()> {
         let node = self.node.clone();
         let webhook = webhook.map(quorumlite::Webhook::try_from).transpose()?;
-        let options = FeedOptions { tables, snapshot, max_bytes, webhook, databases };
+        let options = FeedOptions { tables, snapshot, max_bytes, webhook, databases, lossy };
         detachable(async move { node.create_feed(&name, options).await }).await
     }
 

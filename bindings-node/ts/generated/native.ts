@@ -196,6 +196,7 @@ export interface FeedOptions {
   maxBytes?: number | undefined;
   webhook?: Webhook | undefined;
   databases?: Array<string> | undefined;
+  lossy?: boolean | undefined;
 }
 
 export interface Webhook {

@@ -643,7 +643,10 @@ export interface FeedInfo {
   lagBytes: number;
   /** The size limit for unacknowledged records, in bytes. */
   maxBytes: number;
-  /** Whether the feed exceeded its size limit and stopped recording. */
+  /**
+   * Whether the feed has discarded its changes and stopped recording. `quorumlite health` fails
+   * until it is dropped.
+   */
   lost: boolean;
   /**
    * The URL to which the cluster sends the changes, or `null` if the application consumes them.
@@ -655,6 +658,10 @@ export interface FeedInfo {
   error: string | null;
   /** The names and patterns of the databases that the feed follows instead of its own, if any. */
   databases: string[];
+  /**
+   * Whether the feed is lost at its size limit. Otherwise the writes that would exceed it fail.
+   */
+  lossy: boolean;
 }
 
 /** A device token that was issued and not revoked. The token itself is not stored. */

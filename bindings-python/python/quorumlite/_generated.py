@@ -1095,7 +1095,8 @@ class FeedInfo(Record):
     max_bytes: int
     """The size limit for unacknowledged records, in bytes."""
     lost: bool
-    """Whether the feed exceeded its size limit and stopped recording."""
+    """Whether the feed has discarded its changes and stopped recording. ``quorumlite health``
+    fails until it is dropped."""
     webhook_url: str | None
     """The URL to which the cluster sends the changes, or ``None`` if the application consumes
     them."""
@@ -1106,6 +1107,9 @@ class FeedInfo(Record):
     databases: list[str]
     """The names and patterns of the databases that the feed follows instead of its own, if
     any."""
+    lossy: bool
+    """Whether the feed is lost at its size limit. Otherwise the writes that would exceed it
+    fail."""
 
 
 def make_feed_info(fields: dict[str, Any]) -> FeedInfo:
@@ -1123,6 +1127,7 @@ def make_feed_info(fields: dict[str, Any]) -> FeedInfo:
         fields["paused"],
         fields["error"],
         fields["databases"],
+        fields["lossy"],
     )
 
 

@@ -12,8 +12,8 @@ pub struct FeedOptions {
     pub tables: Option<Vec<String>>,
     /// Whether the feed starts with the existing schema and rows.
     pub snapshot: bool,
-    /// The limit on unacknowledged changes, in bytes; 1 GiB by default. A feed that exceeds it is
-    /// lost.
+    /// The limit on unacknowledged changes, in bytes; 1 GiB by default. A write that would exceed
+    /// it fails with `BUSY_FEED_FULL`.
     pub max_bytes: Option<u64>,
     /// Where the cluster sends the changes.
     pub webhook: Option<Webhook>,
@@ -21,6 +21,8 @@ pub struct FeedOptions {
     /// `None` means the database of the handle. Only `main` can have such a feed, and its `tables`
     /// need not exist.
     pub databases: Option<Vec<String>>,
+    /// Whether such a write succeeds instead, and the feed is lost with all its changes.
+    pub lossy: bool,
 }
 
 /// An HTTP endpoint that receives the changes of a feed.

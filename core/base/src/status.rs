@@ -175,7 +175,8 @@ pub struct FeedInfo {
     pub lag_bytes: u64,
     /// The size limit for unacknowledged records, in bytes.
     pub max_bytes: u64,
-    /// Whether the feed exceeded its size limit and stopped recording.
+    /// Whether the feed has discarded its changes and stopped recording. `quorumlite health` fails
+    /// until it is dropped.
     pub lost: bool,
     /// The URL to which the cluster sends the changes, or `None` if the application consumes them.
     pub webhook_url: Option<String>,
@@ -185,6 +186,8 @@ pub struct FeedInfo {
     pub error: Option<String>,
     /// The names and patterns of the databases that the feed follows instead of its own, if any.
     pub databases: Vec<String>,
+    /// Whether the feed is lost at its size limit. Otherwise the writes that would exceed it fail.
+    pub lossy: bool,
 }
 
 /// The progress of a snapshot transfer, which copies the database from one node to another.

@@ -60,7 +60,9 @@ async fn consume(node: &Node, args: ChangesArgs) -> Result<(), Failure> {
                 let name = guard.name.clone();
                 // Set first, because an interrupted call may still create the feed.
                 temporary = Some(guard);
-                node.create_feed(&name, args.capture.into_options(None)).await?;
+                // A forgotten terminal must not stop the application's writes.
+                let lossy = true;
+                node.create_feed(&name, args.capture.into_options(None, lossy)).await?;
                 name
             }
         };

@@ -124,6 +124,9 @@ Examples:
         /// Check instead that writes would continue if this node stopped now.
         #[arg(long)]
         can_stop: bool,
+        /// Succeed despite a lost feed, which all nodes share. Use this for a readiness probe.
+        #[arg(long, conflicts_with = "can_stop")]
+        ready: bool,
         /// How long to wait for the node's answer.
         #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
         timeout: Duration,

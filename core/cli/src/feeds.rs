@@ -35,6 +35,9 @@ enum Action {
         capture: CaptureArgs,
         #[command(flatten)]
         database: DatabaseArg,
+        /// At the size limit, lose the feed and its changes instead of failing writes.
+        #[arg(long)]
+        lossy: bool,
         /// Send the changes to this webhook URL.
         #[arg(long, value_name = "URL")]
         webhook: Option<String>,
@@ -69,7 +72,7 @@ pub struct CaptureArgs {
     /// Start with the existing rows.
     #[arg(long)]
     snapshot: bool,
-    /// The limit for unacknowledged changes, beyond which the feed is lost. Default: 1 GiB.
+    /// The limit for unacknowledged changes, in bytes. Default: 1 GiB.
     #[arg(long, value_name = "BYTES")]
     max_bytes: Option<u64>,
     /// Follow the databases that match this name or pattern, including future ones. May be
@@ -79,9 +82,9 @@ pub struct CaptureArgs {
 }
 
 impl CaptureArgs {
-    pub fn into_options(self, webhook: Option<Webhook>) -> FeedOptions {
+    pub fn into_options(self, webhook: Option<Webhook>, lossy: bool) -> FeedOptions {
         let CaptureArgs { tables, snapshot, max_bytes, databases } = self;
-        FeedOptions { tables, snapshot, max_bytes, webhook, databases }
+        FeedOptions { tables, snapshot, max_bytes, webhook, databases, lossy }
     }
 }
 
@@ -90,13 +93,21 @@ pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
     let FeedsArgs { dir, action, node } = args;
     let feeds = NodeConnection::existing(&dir, &node)?.once(async move |node| {
         match action {
-            Some(Action::Create { name, capture, database, webhook, credential, format }) => {
+            Some(Action::Create {
+                name,
+                capture,
+                database,
+                lossy,
+                webhook,
+                credential,
+                format,
+            }) => {
                 let format = format.unwrap_or_default();
                 let webhook = webhook.map(|url| Webhook { url, credential, format });
                 database
                     .open(node)
                     .await?
-                    .create_feed(&name, capture.into_options(webhook))
+                    .create_feed(&name, capture.into_options(webhook, lossy))
                     .await?;
             }
             Some(Action::Drop { name, database }) => {
@@ -132,6 +143,9 @@ pub fn write_feed(feed: &FeedInfo, out: &mut dyn Write) -> io::Result<()> {
     } else {
         write!(out, "{name} ({tables}): lag {lag}, {lag_bytes} of {max_bytes} bytes")?
     }
+    if feed.lossy {
+        write!(out, ", lossy")?;
+    }
     if let Some(url) = &feed.webhook_url {
         write!(out, ", to {url}{}", if feed.paused { ", paused" } else { "" })?;
     }
@@ -139,4 +153,21 @@ pub fn write_feed(feed: &FeedInfo, out: &mut dyn Write) -> io::Result<()> {
         write!(out, ", failing: {error}")?;
     }
     writeln!(out)
+}
+
+/// What is wrong with `feed` and what to do, if it is lost or at least half full.
+pub fn feed_problem(feed: &FeedInfo) -> Option<String> {
+    let FeedInfo { name, database, lag_bytes, max_bytes, .. } = feed;
+    let subject = format!("the feed {name:?} of the database {database:?}");
+    if feed.lost {
+        return Some(format!("{subject} has lost its changes: drop it, and create it again"));
+    }
+    let outcome = if feed.lossy { "it is lost" } else { "writes fail" };
+    let remedy = if feed.paused { "resume its webhook" } else { "check its consumer" };
+    (*lag_bytes >= max_bytes.div_ceil(2)).then(|| {
+        format!(
+            "{subject} has {lag_bytes} unacknowledged bytes, and {outcome} beyond {max_bytes}: \
+             {remedy}, or drop it"
+        )
+    })
 }

@@ -490,6 +490,7 @@ pub struct FeedInfo {
     pub paused: bool,
     pub error: Option<String>,
     pub databases: Vec<String>,
+    pub lossy: bool,
 }
 
 impl From<quorumlite::FeedInfo> for FeedInfo {
@@ -508,6 +509,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             paused: from.paused,
             error: from.error,
             databases: from.databases,
+            lossy: from.lossy,
         }
     }
 }

@@ -8,16 +8,26 @@ use quorumlite::{Config, Error, ErrorCode, Node, Status};
 use serde_json::json;
 
 use crate::failure::Failure;
+use crate::feeds::feed_problem;
 use crate::run::threads;
 
 /// Succeeds if a node runs in `dir` and can serve writes, or with `can_stop`, if writes would
-/// continue without it.
-pub fn health(dir: &Path, can_stop: bool, timeout: Duration, json: bool) -> Result<(), Failure> {
+/// continue without it. A lost feed fails it too, unless it only asks whether the node is `ready`.
+pub fn health(
+    dir: &Path,
+    can_stop: bool,
+    ready: bool,
+    timeout: Duration,
+    json: bool,
+) -> Result<(), Failure> {
     let ask = async { tokio::time::timeout(timeout, status(dir, can_stop, timeout)).await };
     let silent = |_| unhealthy("the node does not respond: it is suspended, or its disk hangs");
     let status = threads()?.block_on(ask).map_err(silent)??;
     let Status { failures_tolerated, failover_warning, .. } = &status;
-    let not_serving = status.not_serving.as_ref().or(status.database_error.as_ref());
+    let lost_feed = status.feeds.iter().find(|feed| feed.lost && !ready).and_then(feed_problem);
+    let feed_warnings: Vec<_> = status.feeds.iter().filter_map(feed_problem).collect();
+    let not_serving =
+        status.not_serving.as_ref().or(status.database_error.as_ref()).or(lost_feed.as_ref());
     match not_serving {
         _ if can_stop && !status.can_stop => {
             let reason = failover_warning.as_deref().unwrap_or("it is a standalone node");
@@ -34,6 +44,7 @@ pub fn health(dir: &Path, can_stop: bool, timeout: Duration, json: bool) -> Resu
             "can_stop": status.can_stop,
             "failures_tolerated": failures_tolerated,
             "failover_warning": failover_warning,
+            "feed_warnings": feed_warnings,
         });
         return Ok(writeln!(out, "{report}")?);
     }
@@ -50,6 +61,7 @@ pub fn health(dir: &Path, can_stop: bool, timeout: Duration, json: bool) -> Resu
     ]
     .into_iter()
     .flatten()
+    .chain(&feed_warnings)
     {
         writeln!(out, "warning: {warning}")?;
     }

@@ -100,7 +100,9 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Console { port, node } => console::console(node, port, json),
         #[cfg(feature = "http")]
         Command::HashPassword => password::hash_password(json),
-        Command::Health { dir, can_stop, timeout } => health::health(&dir, can_stop, timeout, json),
+        Command::Health { dir, can_stop, ready, timeout } => {
+            health::health(&dir, can_stop, ready, timeout, json)
+        }
         Command::Backup(backup) => data::backup(backup, json),
         Command::Dump { database, node } => data::dump(node, &database, json),
         Command::Load(load) => data::load(load, json),

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::args::NodeArgs;
 use crate::connect::NodeConnection;
 use crate::failure::{Failure, refuse_damage};
-use crate::feeds::write_feed;
+use crate::feeds::{feed_problem, write_feed};
 use crate::generated;
 use crate::output::Output;
 use crate::run::require_database;
@@ -113,6 +113,9 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     ];
     for warning in warnings.into_iter().flatten().flat_map(|warning| warning.lines()) {
         line("warning", warning)?;
+    }
+    for problem in status.feeds.iter().filter_map(feed_problem) {
+        line("warning", &problem)?;
     }
     for feed in &status.feeds {
         write!(out, "feed     ")?;

@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use quorumlite_base::testing::free_address;
 use quorumlite_cluster::proto;
 use quorumlite_consensus::{MemberChange, MemberInfo, codec};
-use quorumlite_system::FIRST_FEATURE_VERSION as OLD;
+use quorumlite_system::{FIRST_FEATURE_VERSION as OLD, LOSSY_FEEDS_FEATURE_VERSION};
 
 use super::{SECRET, TEST_TIMEOUT};
 use crate::{Config, ErrorKind, FeedOptions, Node};
@@ -149,4 +149,24 @@ async fn no_feed_follows_several_databases_until_all_members_can_apply_that() {
     for node in nodes.into_iter().chain([hasty]) {
         node.close().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_feed_is_lossy_until_all_members_can_store_that() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::new(dir.path()).timeout(TEST_TIMEOUT);
+    let old = config.clone().pretended_feature_versions(OLD..=LOSSY_FEEDS_FEATURE_VERSION - 1);
+    let node = Node::open(old.clone()).await.unwrap();
+    let hasty = Node::open(old.timeout(Duration::from_millis(200))).await.unwrap();
+    let options = FeedOptions { lossy: true, ..FeedOptions::default() };
+    hasty.create_feed("f", options.clone()).await.unwrap_err();
+    assert_eq!(node.feeds().await.unwrap(), []);
+    for node in [hasty, node] {
+        node.close().await.unwrap();
+    }
+
+    let node = Node::open(config).await.unwrap();
+    node.create_feed("f", options).await.unwrap();
+    assert!(node.feeds().await.unwrap()[0].lossy);
+    node.close().await.unwrap();
 }

@@ -289,6 +289,10 @@ pub struct FeedDefinition {
     /// instead of `database`. This needs `SHARED_FEEDS_FEATURE_VERSION`.
     #[prost(string, repeated, tag = "8")]
     pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// At `max_bytes`, the leader makes the feed lost instead of refusing the commit. This needs
+    /// `LOSSY_FEEDS_FEATURE_VERSION`.
+    #[prost(bool, tag = "9")]
+    pub lossy: bool,
 }
 /// Lets another cluster send the webhook of a feed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

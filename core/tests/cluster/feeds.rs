@@ -8,7 +8,7 @@ use quorumlite::{
 };
 
 use crate::support::files::driver;
-use crate::support::{Cluster, TEST_TIMEOUT, equal_content, integer};
+use crate::support::{Cluster, TEST_TIMEOUT, equal_content, eventually, integer};
 
 const BRIEFLY: Option<Duration> = Some(Duration::from_millis(50));
 
@@ -174,23 +174,113 @@ async fn a_standby_takes_over_and_effects_apply_exactly_once() {
     cluster.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_feed_beyond_its_size_limit_is_lost_and_writes_continue() {
-    let node = standalone().await;
+const LARGE: &str = "INSERT INTO t VALUES (zeroblob(600))";
+
+/// Creates the feed `small`, which then has no room for another [`LARGE`].
+async fn fill_small_feed(node: &Node) {
     node.create_feed("small", FeedOptions { max_bytes: Some(1000), ..options() }).await.unwrap();
+    node.execute(LARGE, ()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_feed_fails_only_the_writes_that_do_not_fit() {
+    let cluster = Cluster::start().await;
+    create(&cluster.nodes[0]).await;
+    fill_small_feed(&cluster.nodes[0]).await;
+    for node in &cluster.nodes {
+        let other = || node.execute("INSERT INTO effect VALUES (1)", ());
+        let (before, refused, after) = tokio::join!(other(), node.execute(LARGE, ()), other());
+        before.and(after).unwrap();
+        let error = refused.unwrap_err();
+        assert_eq!((error.code().as_str(), error.maybe_applied()), ("BUSY_FEED_FULL", false));
+        assert!(error.message().contains("\"small\""), "{error}");
+
+        let transaction = node.transaction(|tx| async move { tx.execute(LARGE, ()).await });
+        assert_eq!(code(transaction.await), "BUSY_FEED_FULL");
+        let db = driver(node);
+        for sql in [LARGE, "INSERT INTO t VALUES (randomblob(3000000))", "DELETE FROM t"] {
+            let error = db.execute_batch(sql).unwrap_err();
+            assert_eq!(error.sqlite_error_code(), Some(rusqlite::ErrorCode::DiskFull), "{sql}");
+        }
+    }
+    let node = &cluster.nodes[1];
+    insert(node, 7).await;
     let feed = node.feed("small").await.unwrap();
-    let large = "INSERT INTO t VALUES (zeroblob(600))";
+    next(&feed).await;
+    let last = next(&feed).await;
+    assert_eq!(inserted(&last), [7]);
+    feed.ack(last.position).await.unwrap();
+    node.execute(LARGE, ()).await.unwrap();
+    assert_eq!(next(&feed).await.changes.len(), 1);
+
+    node.drop_feed("small").await.unwrap();
+    node.execute(LARGE, ()).await.unwrap();
+    assert_eq!(node.feeds().await.unwrap()[0].lag, 4, "the other feed has no refused write");
+    equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_acknowledges_succeeds_although_a_feed_is_full() {
+    let node = standalone().await;
+    fill_small_feed(&node).await;
+    for name in ["small", "f"] {
+        let feed = node.feed(name).await.unwrap();
+        let ack = feed.ack_statement(next(&feed).await.position).unwrap();
+        let other = || node.execute(LARGE, ());
+        let writes = node.execute_batch([LARGE.into(), LARGE.into(), ack]);
+        let (before, acknowledged, after) = tokio::join!(other(), writes, other());
+        acknowledged.unwrap();
+        assert_eq!([before, after].map(code), ["BUSY_FEED_FULL"; 2]);
+
+        let ack = feed.ack_statement(next(&feed).await.position).unwrap();
+        let transaction = node.begin(Default::default()).unwrap();
+        transaction.execute_batch([LARGE.into(), LARGE.into(), ack]).await.unwrap();
+        transaction.commit().await.unwrap();
+    }
+    assert!(node.feeds().await.unwrap().iter().all(|feed| !feed.lost));
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outbox_waits_for_a_full_feed() {
+    let node = standalone().await;
+    fill_small_feed(&node).await;
+    let outbox = node.outbox();
+    outbox.add(LARGE, ()).await.unwrap();
+    eventually("a refusal", || async {
+        let error = outbox.flush(BRIEFLY).await.unwrap_err();
+        error.message().contains("\"small\"").then_some(())
+    })
+    .await;
+    assert_eq!(outbox.pending().await.unwrap().len(), 1);
+
+    let feed = node.feed("small").await.unwrap();
+    feed.ack(next(&feed).await.position).await.unwrap();
+    outbox.flush(Some(TEST_TIMEOUT)).await.unwrap();
+    assert!(outbox.rejected().await.unwrap().is_empty());
+    assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 2);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lossy_feed_beyond_its_size_limit_is_lost_and_writes_continue() {
+    let node = standalone().await;
+    let lossy = FeedOptions { max_bytes: Some(1000), lossy: true, ..options() };
+    node.create_feed("small", lossy.clone()).await.unwrap();
+    let feed = node.feed("small").await.unwrap();
     for _ in 0..2 {
-        node.execute(large, ()).await.unwrap();
+        node.execute(LARGE, ()).await.unwrap();
         feed.ack(next(&feed).await.position).await.unwrap();
     }
     let (pending, written) =
-        tokio::join!(feed.next(Some(TEST_TIMEOUT)), node.execute_batch([large; 2]));
+        tokio::join!(feed.next(Some(TEST_TIMEOUT)), node.execute_batch([LARGE; 2]));
     written.unwrap();
     assert_eq!(code(pending), "CONFIG_FEED_LOST");
     insert(&node, 7).await;
     let feeds = node.feeds().await.unwrap();
     assert_eq!([&feeds[0], &feeds[1]].map(|f| (f.lost, f.lag)), [(false, 4), (true, 0)]);
+    assert_eq!(code(node.create_feed("small", lossy).await), "CONFIG_FEED_LOST");
 
     node.drop_feed("small").await.unwrap();
     node.create_feed("small", FeedOptions { snapshot: true, ..options() }).await.unwrap();

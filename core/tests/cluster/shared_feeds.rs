@@ -113,11 +113,18 @@ async fn concurrent_commits_of_many_databases_arrive_once_and_in_order() {
 async fn the_size_limit_counts_all_databases_and_definitions_are_checked() {
     let node = Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.unwrap();
     node.create_feed("f", FeedOptions { max_bytes: Some(2500), ..options() }).await.unwrap();
-    for (name, is_lost) in [("users/a", false), ("users/b", false), ("users/c", true)] {
+    for (name, is_full) in [("users/a", false), ("users/b", false), ("users/c", true)] {
         let database = tenant(&node, name).await;
-        database.execute("INSERT INTO t VALUES (1, zeroblob(900))", ()).await.unwrap();
-        assert_eq!(node.feeds().await.unwrap()[0].lost, is_lost, "{name}");
+        let written = database.execute("INSERT INTO t VALUES (1, zeroblob(900))", ()).await;
+        let refusal = written.err().map(|error| error.code());
+        assert_eq!(refusal, is_full.then_some(ErrorCode::BusyFeedFull), "{name}");
     }
+    let last = node.database("users/c").await.unwrap();
+    while last.execute("INSERT INTO t VALUES (1, 1)", ()).await.is_ok() {}
+    node.drop_database("users/b").await.expect("a drop always fits");
+    node.drop_database("users/c").await.expect("a drop always fits");
+    let feed = node.feeds().await.unwrap().remove(0);
+    assert!(!feed.lost && feed.lag_bytes > feed.max_bytes, "{feed:?}");
 
     let other = FeedOptions { max_bytes: Some(2500), ..FeedOptions::default() };
     assert_eq!(node.create_feed("f", other).await.unwrap_err().code(), ErrorCode::ConfigExists);

@@ -46,7 +46,7 @@ pub(crate) fn report(path: &Path, error: &Error, otherwise: c_int) -> c_int {
         ErrorCode::SQLITE_NOTADB => return ffi::SQLITE_NOTADB,
         // The caller knows the reason.
         ErrorCode::Cancelled => return ffi::SQLITE_INTERRUPT,
-        ErrorCode::SQLITE_FULL => ffi::SQLITE_FULL,
+        ErrorCode::SQLITE_FULL | ErrorCode::BusyFeedFull => ffi::SQLITE_FULL,
         ErrorCode::CorruptionPages => ffi::SQLITE_IOERR_DATA,
         _ => otherwise,
     };

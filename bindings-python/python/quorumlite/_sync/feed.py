@@ -37,7 +37,7 @@ class Feed(Handle[NativeFeed]):
         Raises:
             ConflictError: ``CONFLICT_FEED``: this consumer was inactive for a while. Discard its
                 unacknowledged commits; the next call continues after the last acknowledgement.
-            ConfigError: The feed exceeded its size limit (``CONFIG_FEED_LOST``) or was dropped
+            ConfigError: The feed discarded its changes (``CONFIG_FEED_LOST``) or was dropped
                 (``CONFIG_FEED_UNKNOWN``).
             ClosedError: The node was closed.
         """
@@ -109,6 +109,7 @@ class FeedMethods(Handle[NativeNode]):
         max_bytes: int | None = None,
         webhook: Webhook | None = None,
         databases: Sequence[str] | None = None,
+        lossy: bool = False,
     ) -> None:
         """Create a feed, which keeps each later change until it is acknowledged.
 
@@ -119,14 +120,16 @@ class FeedMethods(Handle[NativeNode]):
             name: Identifies the feed in the cluster.
             tables: The tables to report. By default all, including future ones.
             snapshot: Start with the existing schema and rows.
-            max_bytes: The feed is lost if its unacknowledged changes exceed this; 1 GiB by default.
+            max_bytes: The limit on unacknowledged changes; 1 GiB by default. A write that would
+                exceed it fails with ``BUSY_FEED_FULL``.
             webhook: Where the cluster sends the changes. Such a feed has no other consumer.
             databases: Names or patterns, such as ``"users/*"``, of the databases to follow instead
                 of ``main``, including future ones.
+            lossy: Let such a write succeed instead, and lose the feed with all its changes.
 
         Raises:
             ConfigError: An argument is invalid (``CONFIG_FEED``), or the feed exists with another
-                definition (``CONFIG_EXISTS``).
+                definition (``CONFIG_EXISTS``) or is lost (``CONFIG_FEED_LOST``).
         """
         for option, names in (("tables", tables), ("databases", databases)):
             if isinstance(names, str):
@@ -134,7 +137,7 @@ class FeedMethods(Handle[NativeNode]):
         if not isinstance(webhook, Webhook | None):
             found = type(webhook).__name__
             raise TypeError(f"webhook must be quorumlite.Webhook(url), not {found}")
-        options = (tables, snapshot, max_bytes, webhook, databases)
+        options = (tables, snapshot, max_bytes, webhook, databases, lossy)
         _quorumlite.create_feed(self._native, name, *options).wait()
 
     def feed(self, name: str) -> Feed:

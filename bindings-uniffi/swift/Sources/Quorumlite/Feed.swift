@@ -24,7 +24,7 @@ public final class Feed: Sendable {
     ///
     /// - Throws: `conflict` (`CONFLICT_FEED`) if this consumer became inactive with unacknowledged
     ///   commits. Discard them: the next call continues after the last acknowledgement. `config` if
-    ///   the feed exceeded its size limit (`CONFIG_FEED_LOST`) or was dropped. `closed` if the node
+    ///   the feed discarded its changes (`CONFIG_FEED_LOST`) or was dropped. `closed` if the node
     ///   closes.
     public func next(timeout: TimeInterval? = nil) async throws -> Commit? {
         do {
@@ -115,25 +115,27 @@ extension Database {
     /// - Parameters:
     ///   - tables: The tables to report; by default all, including future ones.
     ///   - snapshot: Starts the feed with the existing schema and rows.
-    ///   - maxBytes: The limit on unacknowledged changes; 1 GiB by default. A feed that exceeds it
-    ///     is lost.
+    ///   - maxBytes: The limit on unacknowledged changes; 1 GiB by default. A write that would
+    ///     exceed it fails with `BUSY_FEED_FULL`.
     ///   - webhook: Where the cluster sends the changes. Without it, consume them with `feed`.
     ///   - databases: Names or patterns of the databases to follow instead of `main`, including
     ///     future ones.
+    ///   - lossy: Lets such a write succeed instead, and loses the feed with all its changes.
     /// - Throws: `config` if the definition is invalid (`CONFIG_FEED`) or differs from the existing
-    ///   one (`CONFIG_EXISTS`).
+    ///   one (`CONFIG_EXISTS`), or the feed is lost (`CONFIG_FEED_LOST`).
     public func createFeed(
         _ name: String,
         tables: [String]? = nil,
         snapshot: Bool = false,
         maxBytes: UInt64? = nil,
         webhook: Webhook? = nil,
-        databases: [String]? = nil
+        databases: [String]? = nil,
+        lossy: Bool = false
     ) async throws {
         try await detachable { [native] in
             try await native.createFeed(
                 name: name, tables: tables, snapshot: snapshot, maxBytes: maxBytes,
-                webhook: webhook?.native, databases: databases)
+                webhook: webhook?.native, databases: databases, lossy: lossy)
         }
     }
 

@@ -915,7 +915,8 @@ public struct FeedInfo: Sendable, Hashable {
     public let lagBytes: UInt64
     /// The size limit for unacknowledged records, in bytes.
     public let maxBytes: UInt64
-    /// Whether the feed exceeded its size limit and stopped recording.
+    /// Whether the feed has discarded its changes and stopped recording. `quorumlite health`
+    /// fails until it is dropped.
     public let lost: Bool
     /// The URL to which the cluster sends the changes, or `nil` if the application consumes
     /// them.
@@ -927,6 +928,9 @@ public struct FeedInfo: Sendable, Hashable {
     /// The names and patterns of the databases that the feed follows instead of its own, if
     /// any.
     public let databases: [String]
+    /// Whether the feed is lost at its size limit. Otherwise the writes that would exceed it
+    /// fail.
+    public let lossy: Bool
 }
 
 extension FeedInfo {
@@ -944,6 +948,7 @@ extension FeedInfo {
         paused = native.paused
         error = native.error
         databases = native.databases
+        lossy = native.lossy
     }
 }
 

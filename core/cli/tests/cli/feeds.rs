@@ -60,6 +60,27 @@ fn a_named_feed_is_created_consumed_and_dropped() {
 }
 
 #[test]
+fn health_warns_of_a_filling_feed_and_fails_for_a_lost_one() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path();
+    let mut served = Served::start(dir, "--node-id app");
+    served.wait_for("ready");
+    let health = |options| outcome(&run(on("health --timeout 60", dir, options), ""));
+    ask(dir, "CREATE TABLE t(a)");
+    feeds(dir, "create audit --max-bytes 2000");
+    feeds(dir, "create tail --max-bytes 1000 --lossy");
+    assert!(!health("").1.contains("feed"));
+
+    ask(dir, "INSERT INTO t VALUES (zeroblob(1200))");
+    let (status, _, err) = health("");
+    assert!(status == Some(3) && err.contains("\"tail\""), "{err}");
+    assert_eq!(health("--ready").0, Some(0));
+    feeds(dir, "drop tail");
+    let (status, out, _) = health("");
+    assert!(status == Some(0) && out.contains("warning: the feed \"audit\""), "{out}");
+}
+
+#[test]
 fn a_feed_follows_a_pattern_of_databases() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path();
@@ -83,6 +104,7 @@ fn a_temporary_feed_is_dropped_even_if_the_tool_is_killed() {
     for (signal, status) in [(Signal::SIGINT, Some(130)), (Signal::SIGKILL, None)] {
         let (mut child, lines) = changes(dir, "--snapshot");
         assert_eq!(next(&lines, &["snapshot", "sql"]), json!([true, "CREATE TABLE t(a)"]));
+        assert_eq!(feeds(dir, "")[0]["lossy"], true);
         ask(dir, "INSERT INTO t VALUES (1); DELETE FROM t");
         assert_eq!(next(&lines, &["op", "after"]), json!(["insert", {"a": 1}]));
         assert_eq!(next(&lines, &["op", "before"]), json!(["delete", {"a": 1}]));

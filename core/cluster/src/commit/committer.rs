@@ -56,6 +56,8 @@ const CHUNK_TIME: Duration = Duration::from_secs(1);
 const MAX_ANSWER_TIME: Duration = Duration::from_millis(250);
 /// How long after the end of a time slice its commits wait for that of the last holder.
 const LAST_HOLDER_TIME: Duration = Duration::from_millis(5);
+/// A feed with less room may refuse the next commit, which must not fail others.
+const FEED_MARGIN_BYTES: u64 = 16 << 20;
 
 pub(crate) struct Committer {
     replica: Arc<Replica>,
@@ -162,7 +164,11 @@ impl Committer {
         }
         let is_fenced_out =
             self.replica.consensus.system_database().leases().check_fence(commit.fence).is_err();
+        let feeds = self.replica.consensus.system_database().feeds_of(&change.database);
+        let may_fill_feed =
+            change.state.is_some() && feeds.iter().any(|feed| feed.refuses(FEED_MARGIN_BYTES));
         let is_conditional = is_fenced_out
+            || may_fill_feed
             || !commit.conditions.is_empty()
             || receipts.receipts.iter().any(Receipt::has_conditions);
         let keeps_lock = commit.keeps_lock

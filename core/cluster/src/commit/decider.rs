@@ -78,8 +78,8 @@ impl Decider {
     /// Appends the commits or refuses them, and waits until that may be acknowledged.
     ///
     /// # Errors
-    /// `LEADER_CHANGED`, `SQLITE_FULL`, `BUSY_LIMIT`, `MALFORMED_MESSAGE`, or one whose effect is
-    /// unknown.
+    /// `LEADER_CHANGED`, `SQLITE_FULL`, `BUSY_LIMIT`, `BUSY_FEED_FULL`, `MALFORMED_MESSAGE`, or one
+    /// whose effect is unknown.
     pub async fn handle(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
         let consensus = &self.replica.consensus;
         let CommitRequest { read_lease, skips_read_leases, ends_lease, timeout_ms, .. } = request;
@@ -143,7 +143,9 @@ impl Decider {
             if is_chunk || request.changes.is_empty() {
                 Derived::default()
             } else {
-                self.records.derive(term, &request.database, &request.changes, &self.gates).await?
+                let CommitRequest { database, changes, .. } = &request;
+                let may_exceed = may_exceed_feeds(&request, &receipts, result);
+                self.records.derive(term, database, changes, may_exceed, &self.gates).await?
             };
 
         let _also_entered = self.gates.enter(other_subjects(&request, &receipts)).await;
@@ -453,6 +455,16 @@ fn other_subjects(request: &CommitRequest, receipts: &[Receipt]) -> Subjects {
         }
     }
     subjects
+}
+
+/// Whether a full feed must take the commit, which leads to the state `result`.
+///
+/// A consumer that writes with its acknowledgement could otherwise never make room, and two could
+/// block each other. The other single writes of its batch get no such exception.
+fn may_exceed_feeds(request: &CommitRequest, receipts: &[Receipt], result: State) -> bool {
+    let acknowledges = request.conditions.iter().any(|condition| condition.position.is_some());
+    let drops_database = !result.exists();
+    (acknowledges && receipts.len() <= 1) || drops_database
 }
 
 /// Whether `request` has nothing for the system database.

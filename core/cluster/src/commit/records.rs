@@ -1,8 +1,9 @@
 //! [`RecordDeriver`]: derives the records of feeds from pages, on the leader and while it holds the
 //! gate of their database.
 //!
-//! Records that do not fit into the entry of their commit go ahead in entries of their own. Changes
-//! that cannot be derived make the feeds lost, so that the database can still be written.
+//! Records that do not fit into the entry of their commit go ahead in entries of their own. A commit
+//! whose records do not fit into a feed is refused, unless that is lossy. Damaged pages make the
+//! feeds lost, so that the database can still be repaired.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use quorumlite_base::changes::Change as RowChange;
 use quorumlite_base::env::{self, InjectedBug};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::random::random_u64;
 use quorumlite_base::sync::Mutex;
 use quorumlite_changes::{RecordWriter, TableMap};
@@ -64,7 +65,9 @@ struct Recorder<'a> {
     stage: Stage<'a>,
     /// The size of the parts that are not staged.
     bytes: usize,
-    /// Why staging has failed.
+    /// The records may take a feed that is not lossy beyond its limit.
+    may_exceed: bool,
+    /// Why the commit cannot be appended: staging has failed, or a feed is full.
     fault: Option<Error>,
 }
 
@@ -81,12 +84,17 @@ impl RecordDeriver {
         Arc::new(RecordDeriver { replica: replica.clone(), maps: Mutex::default() })
     }
 
-    /// The records of `changes`, which continue the applied state.
+    /// The records of `changes`, which continue the applied state. If they `may_exceed` the limits,
+    /// no feed refuses them.
+    ///
+    /// # Errors
+    /// `BUSY_FEED_FULL`, or a fault of this leader.
     pub(super) async fn derive(
         self: &Arc<Self>,
         term: u64,
         database: &str,
         changes: &[Change],
+        may_exceed: bool,
         gates: &Gates,
     ) -> Result<Derived> {
         let feeds = self.replica.consensus.system_database().feeds_of(database);
@@ -113,18 +121,29 @@ impl RecordDeriver {
                     Ok(())
                 }
             };
-            let mut recorder = Recorder::new(feeds, false, stage);
+            let lossless = feeds.iter().find(|feed| !feed.lossy).map(|feed| feed.name.clone());
+            let mut recorder = Recorder { may_exceed, ..Recorder::new(feeds, false, stage) };
             let each = |old: &mut dyn Pages, new: &mut dyn Pages, written: &BTreeSet<u32>| {
                 let scanned = map.take().map_or_else(|| TableMap::scan(old), Ok)?;
                 let difference = map.insert(scanned).advance(new, written)?;
                 let repeats =
                     InjectedBug::RepeatChange.is_active() && last.version.is_multiple_of(8);
                 let count = recorder.feeds.len();
-                for at in (0..count).chain(0..if repeats { count } else { 0 }) {
+                let mut all = (0..count).chain(0..if repeats { count } else { 0 });
+                let recorded = all.try_for_each(|at| {
                     recorder.record(at, &name, |wanted, emit| {
                         difference.changes(old, new, wanted, &mut |row| check_time().and(emit(row)))
-                    })?;
+                    })
+                });
+                // A scan of the database for each refused write would stall those that fit.
+                if recorded.as_ref().is_err_and(|error| error.code() == ErrorCode::BusyFeedFull)
+                    && changes.len() == 1
+                    && let Some(map) = map.take().and_then(|map| undo(map, old, new, written))
+                {
+                    let known = KnownMap { version: first.base_version, map };
+                    deriver.maps.lock().insert(name.clone(), known);
                 }
+                recorded?;
                 check_time()
             };
             let derived = match deriver.replica.consensus.store().preview(&name, &changes, each) {
@@ -143,12 +162,18 @@ impl RecordDeriver {
                     }
                 }
                 (Err(error), _) => {
+                    if let Some(feed) = lossless.filter(|_| check_time().is_err()) {
+                        let reason =
+                            "cannot record it in time: write less at once, or drop the feed";
+                        return Err(feeds::full(&feed, reason).with_retryable(false));
+                    }
                     tracing::error!(database = name, %error, "a commit has made the feeds lost");
                     for recording in &mut recorder.feeds {
                         recording.lose();
                     }
                 }
             }
+            recorder.feeds.iter().for_each(Recording::warn);
             Ok(recorder.finish().filter(|records| records.end.is_some_and(has_news)).collect())
         };
         let enter = |mode| {
@@ -182,9 +207,11 @@ impl RecordDeriver {
         CreateFeed { name, definition, .. }: &CreateFeed,
     ) -> Result<Result<Option<FeedRecords>>> {
         let consensus = self.replica.consensus.clone();
-        if consensus.system_database().watch_feeds().borrow().iter().any(|feed| feed.name == *name)
-        {
-            return Ok(Ok(None));
+        let states = consensus.system_database().watch_feeds();
+        match states.borrow().iter().find(|feed| feed.name == *name) {
+            Some(existing) if existing.lost => return Ok(Err(feeds::lost(name))),
+            Some(_) => return Ok(Ok(None)),
+            None => {}
         }
         let stored =
             StoredFeed { id: random_u64()?, definition: definition.clone(), ..Default::default() };
@@ -265,6 +292,18 @@ fn record_existing(store: &Store, database: &str, recorder: &mut Recorder<'_>) -
         .record(0, database, |wanted, emit| quorumlite_changes::snapshot(&mut pages, wanted, emit))
 }
 
+/// Takes a `map` of the `new` pages back to the `old` ones.
+fn undo(
+    mut map: TableMap,
+    old: &mut dyn Pages,
+    new: &dyn Pages,
+    written: &BTreeSet<u32>,
+) -> Option<TableMap> {
+    let cut_off = new.shape().page_count + 1..=old.shape().page_count;
+    map.advance(old, &written.iter().copied().chain(cut_off).collect()).ok()?;
+    Some(map)
+}
+
 fn has_news(end: RecordsEnd) -> bool {
     end.is_lost || end.last >= end.first
 }
@@ -282,7 +321,8 @@ impl<'a> Recorder<'a> {
             let end = RecordsEnd { first: last + 1, last, total_bytes, ..RecordsEnd::default() };
             Recording { feed, writer: RecordWriter::default(), is_snapshot, parts: Vec::new(), end }
         };
-        Recorder { feeds: feeds.into_iter().map(recording).collect(), stage, bytes: 0, fault: None }
+        let feeds = feeds.into_iter().map(recording).collect();
+        Recorder { feeds, stage, bytes: 0, may_exceed: false, fault: None }
     }
 
     /// Adds a commit of `database` to the feed `at`. `derive` gets the choice of tables, and a sink
@@ -314,7 +354,7 @@ impl<'a> Recorder<'a> {
         if self.feeds[at].end.is_lost { Ok(()) } else { added }
     }
 
-    /// Fails if the feed is lost, or the record cannot be staged.
+    /// Fails if the feed is lost or full, or the record cannot be staged.
     fn add(&mut self, at: usize, database: &str, record: &[u8], is_last: bool) -> Result<()> {
         let Recording { feed, end, is_snapshot, .. } = &mut self.feeds[at];
         end.last += 1;
@@ -322,9 +362,18 @@ impl<'a> Recorder<'a> {
         let RecordsEnd { first, last: number, total_bytes, .. } = *end;
         let is_snapshot = *is_snapshot;
         let database = if feed.is_shared() { database } else { "" };
-        if feed.bytes + total_bytes - feed.total_bytes > feed.max_bytes {
+        let added = total_bytes - feed.total_bytes;
+        if feed.bytes + added > feed.max_bytes && (feed.lossy || is_snapshot) {
             self.feeds[at].lose();
             return Err(feeds::lost(&self.feeds[at].feed.name));
+        }
+        if feed.refuses(added) && !self.may_exceed {
+            let reason = format!(
+                "would exceed its max_bytes of {}, of which {} are not acknowledged: let its \
+                 consumer catch up, write less at once, or drop the feed",
+                feed.max_bytes, feed.bytes
+            );
+            return Err(self.fault.insert(feeds::full(&feed.name, &reason)).clone());
         }
         for (part, changes) in (0..).zip(record.chunks(PART_BYTES)) {
             if self.bytes >= CHUNK_BYTES {
@@ -373,6 +422,17 @@ impl<'a> Recorder<'a> {
 }
 
 impl Recording {
+    /// Logs it if the records make the feed lost, or half full.
+    fn warn(&self) {
+        let FeedState { name: feed, bytes, max_bytes, total_bytes, .. } = &self.feed;
+        let half = max_bytes / 2;
+        if self.end.is_lost {
+            tracing::error!(feed, "a feed is lost: drop it, and create it again");
+        } else if *bytes < half && bytes + self.end.total_bytes - total_bytes >= half {
+            tracing::warn!(feed, max_bytes, "a feed is half full: check its consumer");
+        }
+    }
+
     fn lose(&mut self) {
         self.end.is_lost = true;
         self.parts = Vec::new();

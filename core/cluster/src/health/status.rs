@@ -221,6 +221,7 @@ impl Reporter {
             lag_bytes: feed.bytes,
             max_bytes: feed.max_bytes,
             lost: feed.lost,
+            lossy: feed.lossy,
             webhook_url: feed.webhook.map(|webhook| webhook.url),
         });
         infos.collect()

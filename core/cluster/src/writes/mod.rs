@@ -21,10 +21,10 @@ use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::{ConflictCause, Effect, Error, ErrorCode, Result};
 use quorumlite_base::statement::Statement;
-use quorumlite_consensus::transfer_time;
+use quorumlite_consensus::{not_ready, transfer_time};
 use quorumlite_sqlite::{Origin, Step};
 use quorumlite_system::proto::{Command, Receipt};
-use quorumlite_system::{Action, CommandResult, Fence, Key};
+use quorumlite_system::{Action, CommandResult, Fence, Key, LOSSY_FEEDS_FEATURE_VERSION};
 
 use self::executor::{Attempt, Executor};
 pub(crate) use self::messages::Identified;
@@ -164,6 +164,11 @@ impl Writes {
         if matches!(action, Action::Acknowledge(_)) {
             self.await_files(fence, caller.is_resent(), deadline).await?;
         }
+        if let Action::CreateFeed(feed) = &action
+            && feed.definition.as_ref().is_some_and(|definition| definition.lossy)
+        {
+            self.await_lossy_feeds(deadline).await?;
+        }
         let id = self.request_ids.begin_with(caller.id);
         let command =
             Command { id: Some(id.to_proto()), action: Some(action), fence, ..Command::default() };
@@ -182,6 +187,20 @@ impl Writes {
             router.on_leader(&mut has_unknown_attempt, deadline, remote, local, decode).await;
         self.replica.memory().read_lease.require(log_index(&result));
         result
+    }
+
+    /// The sender must wait for the feature version, because an older leader would ignore the option.
+    async fn await_lossy_feeds(&self, deadline: Instant) -> Result<()> {
+        let consensus = &self.replica.consensus;
+        let is_raised = |_: &u64| {
+            consensus.system_database().applied().feature_version() >= LOSSY_FEEDS_FEATURE_VERSION
+        };
+        match env::timeout_at(deadline, consensus.apply.applied().wait_for(is_raised)).await {
+            Ok(raised) => raised.map(drop).map_err(|_| Error::closed()),
+            Err(_) => {
+                Err(not_ready("a feed can be lossy only once all members have been upgraded"))
+            }
+        }
     }
 
     /// Returns the outcome of the write or transaction `id`. If it has none, it will never commit.

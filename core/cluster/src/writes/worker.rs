@@ -249,9 +249,14 @@ impl<'a> Worker<'a> {
             return Ok(Vec::new());
         };
         let (receipts, results) = encode_receipts(items, ran)?;
+        let has_outbox_write = items.iter().any(|item| item.write().receipt.outbox.is_some());
         let index = match connection.commit(receipts.into()) {
             Err(_) if InjectedBug::AnswerBeforeCommit.is_active() => {
                 self.replica.consensus.store().applied()
+            }
+            // A write from an outbox waits for the feed's consumer, however long that takes.
+            Err(error) if error.code() == ErrorCode::BusyFeedFull && has_outbox_write => {
+                return Err(Ending::Blames(error));
             }
             committed => committed.map_err(ending_of)?,
         };
@@ -337,6 +342,8 @@ fn ending_of(error: Error) -> Ending {
         _ if error.index().is_some() => Ending::Rejects(error),
         _ if error.has_cause(ConflictCause::StaleBase) => Ending::Retry(error),
         _ if error.has_cause(ConflictCause::SnapshotLost) => Ending::Retry(error),
+        // Other writes may fit, and one that acknowledges must not fail with them.
+        (ErrorCode::BusyFeedFull, _) => Ending::Rejects(error),
         (ErrorCode::DatabaseReplaced, _) | (_, ErrorKind::Busy) => Ending::Retry(error),
         // A write that deletes data may fit without the others.
         (ErrorCode::SQLITE_FULL, ErrorKind::Sql) => Ending::Blames(error),

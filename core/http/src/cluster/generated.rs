@@ -196,6 +196,7 @@ pub struct FeedInfo {
     pub paused: bool,
     pub error: Option<String>,
     pub databases: Vec<String>,
+    pub lossy: bool,
 }
 
 impl From<quorumlite::FeedInfo> for FeedInfo {
@@ -214,6 +215,7 @@ impl From<quorumlite::FeedInfo> for FeedInfo {
             paused: from.paused,
             error: from.error,
             databases: from.databases,
+            lossy: from.lossy,
         }
     }
 }

@@ -31,6 +31,8 @@ struct FeedBody {
     max_bytes: Option<u64>,
     webhook: Option<WebhookBody>,
     databases: Option<Vec<String>>,
+    #[serde(default)]
+    lossy: bool,
 }
 
 #[derive(Deserialize)]
@@ -147,8 +149,8 @@ pub(super) fn check_scope(caller: &Caller, follows_others: bool) -> Result<(), E
 }
 
 fn feed_options(body: &[u8]) -> Result<FeedOptions, ApiError> {
-    let FeedBody { tables, snapshot, max_bytes, webhook, databases } = parse(body)?;
-    let mut options = FeedOptions { tables, snapshot, max_bytes, webhook: None, databases };
+    let FeedBody { tables, snapshot, max_bytes, webhook, databases, lossy } = parse(body)?;
+    let mut options = FeedOptions { tables, snapshot, max_bytes, webhook: None, databases, lossy };
     if let Some(WebhookBody { url, credential, format }) = webhook {
         let format = format.map(|name| name.parse::<WebhookFormat>()).transpose()?;
         options.webhook = Some(Webhook { url, credential, format: format.unwrap_or_default() });

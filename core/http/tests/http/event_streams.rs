@@ -99,6 +99,19 @@ async fn streaming_a_feed_writes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_full_feed_fails_writes_unless_it_is_lossy() {
+    let server = Server::start().await;
+    execute(&server, "CREATE TABLE t(a)").await;
+    for (path, lossy, status) in [("/api/feeds/a", true, 200), ("/api/feeds/b", false, 503)] {
+        let options = json!({ "max_bytes": 1, "lossy": lossy });
+        assert_eq!(server.request("PUT", path).json(options).send().await.status, 200);
+        let reply = server.post("/db/execute", json!(["INSERT INTO t VALUES (1)"])).await;
+        assert_eq!(reply.status, status, "{reply:?}");
+    }
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_commits_are_skipped_only_on_request() {
     let server = Server::start().await;
     create_feed(&server, &["1", "2", "3"]).await;

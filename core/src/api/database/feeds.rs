@@ -17,7 +17,7 @@ impl Database {
     ///
     /// # Errors
     /// `Config`: `CONFIG_FEED` for an invalid name, table, size limit or URL; `CONFIG_EXISTS`
-    /// if the feed has another definition.
+    /// if the feed has another definition; `CONFIG_FEED_LOST` if it is lost, until it is dropped.
     /// Otherwise as [`Database::execute`].
     pub fn create_feed(
         &self,

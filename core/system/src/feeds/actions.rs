@@ -70,6 +70,7 @@ pub fn create(
         tables,
         snapshot: options.snapshot,
         max_bytes: options.max_bytes.unwrap_or(DEFAULT_MAX_BYTES),
+        lossy: options.lossy,
         url: webhook.map(|webhook| webhook.url.clone()),
         credential: webhook.and_then(|webhook| webhook.credential.clone()),
         format: webhook.map_or("", |webhook| webhook.format.as_str()).to_owned(),
@@ -132,6 +133,13 @@ pub fn lost(name: &str) -> Error {
          with a snapshot"
     );
     Error::new(ErrorCode::ConfigFeedLost, message)
+}
+
+/// The error for a commit that the feed `name` cannot take, for that `reason`. It is not final: a
+/// copy of the commit may succeed after an acknowledgement.
+pub fn full(name: &str, reason: &str) -> Error {
+    let message = format!("the write was not applied, because the feed {name:?} {reason}");
+    Error::new(ErrorCode::BusyFeedFull, message)
 }
 
 /// The error for wrong options or positions.

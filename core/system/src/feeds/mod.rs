@@ -10,8 +10,8 @@ mod state;
 pub(crate) mod store;
 
 pub use actions::{
-    acknowledge, conflict, create, drop, full_name, invalid, lock_name, lost, resume, short_name,
-    unknown,
+    acknowledge, conflict, create, drop, full, full_name, invalid, lock_name, lost, resume,
+    short_name, unknown,
 };
 pub use state::FeedState;
 pub use store::{RECORD_OVERHEAD, Record};

@@ -22,6 +22,8 @@ pub struct FeedState {
     pub tables: Vec<String>,
     pub snapshot: bool,
     pub max_bytes: u64,
+    /// A commit that exceeds `max_bytes` makes it lost, instead of being refused.
+    pub lossy: bool,
     pub webhook: Option<Webhook>,
     /// The cluster that created or last resumed the feed.
     pub cluster_id: String,
@@ -54,6 +56,11 @@ impl FeedState {
         } else {
             self.database == database
         }
+    }
+
+    /// Whether it refuses a commit whose records have this many `bytes`.
+    pub fn refuses(&self, bytes: u64) -> bool {
+        !self.lossy && self.bytes + bytes > self.max_bytes
     }
 
     /// Whether it has a webhook that the cluster `cluster_id` must not send.
@@ -101,6 +108,7 @@ impl FeedState {
             tables: self.tables.clone(),
             snapshot: self.snapshot,
             max_bytes: self.max_bytes,
+            lossy: self.lossy,
             url: webhook.map(|webhook| webhook.url.clone()),
             credential: webhook.and_then(|webhook| webhook.credential.clone()),
             format: webhook.map_or("", |webhook| webhook.format.as_str()).to_owned(),
@@ -116,6 +124,7 @@ impl From<StoredFeed> for FeedState {
             tables,
             snapshot,
             max_bytes,
+            lossy,
             url,
             credential,
             format,
@@ -129,6 +138,7 @@ impl From<StoredFeed> for FeedState {
             tables,
             snapshot,
             max_bytes,
+            lossy,
             webhook: url.map(|url| Webhook { url, credential, format }),
             cluster_id: stored.cluster_id,
             start: stored.start,

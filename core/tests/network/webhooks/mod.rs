@@ -271,3 +271,22 @@ async fn a_replaced_feed_goes_only_to_its_new_valid_url() {
     assert!(old.is_idle());
     node.close().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_fail_while_a_receiver_that_is_down_keeps_its_feed_full() {
+    let mut receiver = Receiver::start(None);
+    let node = Node::open(with_credential(Config::new(":memory:"))).await.unwrap();
+    run(&node, TABLE).await;
+    let small = FeedOptions { max_bytes: Some(1000), ..options(&receiver.url, Default::default()) };
+    node.create_feed("orders", small).await.unwrap();
+    let large = "INSERT INTO t(v) VALUES (zeroblob(600))";
+    run(&node, large).await;
+    receiver.answer(503).await;
+    assert_eq!(node.execute(large, ()).await.unwrap_err().code().as_str(), "BUSY_FEED_FULL");
+
+    assert_eq!(rowids(&receiver.answer(200).await), [1]);
+    feed_when(&node, |feed| feed.lag == 0).await;
+    run(&node, large).await;
+    assert_eq!(rowids(&receiver.answer(200).await), [2]);
+    node.close().await.unwrap();
+}

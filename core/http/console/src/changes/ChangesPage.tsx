@@ -48,7 +48,7 @@ export function ChangesPage({ params, databases }: PageProps) {
         </Notice>
       )}
       {current?.lost && (
-        <Notice tone="bad" title={`${current.name} exceeded its size limit`}>
+        <Notice tone="bad" title={`${current.name} has lost its changes`}>
           It has stopped recording. Drop it and create it again.
         </Notice>
       )}
@@ -122,7 +122,7 @@ function NewFeed({ onClose }: { onClose(): void }) {
       .map((table) => table.trim())
       .filter(Boolean);
     await request("PUT", `/api/feeds/${encodeURIComponent(name)}`, {
-      body: tables.length ? { tables } : {},
+      body: { lossy: true, ...(tables.length ? { tables } : {}) },
     });
     location.hash = link("changes", { feed: name });
   }
@@ -139,6 +139,7 @@ function NewFeed({ onClose }: { onClose(): void }) {
       </label>
       <p class="muted">
         A feed stores changes until they are acknowledged, so drop it when you no longer read it.
+        This one is lossy: at 1 GiB, it discards them instead of failing writes.
       </p>
     </Dialog>
   );

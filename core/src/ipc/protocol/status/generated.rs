@@ -289,6 +289,8 @@ pub(crate) struct FeedInfo {
     pub error: Option<String>,
     #[prost(string, repeated, tag = "39837410")]
     pub databases: Vec<String>,
+    #[prost(bool, tag = "95328448")]
+    pub lossy: bool,
 }
 
 impl From<quorumlite_base::status::FeedInfo> for FeedInfo {
@@ -307,6 +309,7 @@ impl From<quorumlite_base::status::FeedInfo> for FeedInfo {
             paused: from.paused,
             error: from.error,
             databases: from.databases,
+            lossy: from.lossy,
         }
     }
 }
@@ -460,6 +463,7 @@ impl From<FeedInfo> for quorumlite_base::status::FeedInfo {
             paused: from.paused,
             error: from.error,
             databases: from.databases,
+            lossy: from.lossy,
         }
     }
 }

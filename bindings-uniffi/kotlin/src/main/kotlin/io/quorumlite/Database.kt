@@ -343,11 +343,12 @@ public open class Database internal constructor(internal val native: NativeNode,
      *
      * @param tables the tables to report; by default all, including future ones.
      * @param snapshot starts the feed with the existing schema and rows.
-     * @param maxBytes the limit on unacknowledged changes; 1 GiB by default. A feed that exceeds it is lost.
+     * @param maxBytes the limit on unacknowledged changes; 1 GiB by default. A write that would exceed it fails.
      * @param webhook where the cluster sends the changes. Without it, consume them with [feed].
      * @param databases names or patterns of the databases to follow instead of `main`, including future ones.
+     * @param lossy loses the feed and its changes at the limit, instead of failing writes with `BUSY_FEED_FULL`.
      * @throws QuorumliteException.Config if the definition is invalid (`CONFIG_FEED`) or differs from the
-     *   existing one (`CONFIG_EXISTS`).
+     *   existing one (`CONFIG_EXISTS`), or the feed is lost (`CONFIG_FEED_LOST`).
      */
     public suspend fun createFeed(
         name: String,
@@ -356,13 +357,14 @@ public open class Database internal constructor(internal val native: NativeNode,
         maxBytes: Long? = null,
         webhook: Webhook? = null,
         databases: List<String>? = null,
+        lossy: Boolean = false,
     ) {
         val checked = text(name, "name")
         val tableNames = tables?.map { text(it, "each name in tables") }
         val limit = maxBytes?.let { bytes(it, "maxBytes") }
         val endpoint = webhook?.toNative()
         val patterns = databases?.map { text(it, "each name in databases") }
-        call { it.createFeed(checked, tableNames, snapshot, limit, endpoint, patterns) }
+        call { it.createFeed(checked, tableNames, snapshot, limit, endpoint, patterns, lossy) }
     }
 
     /**

@@ -22,7 +22,7 @@ public class Feed internal constructor(public val name: String, private val nati
      *
      * @throws QuorumliteException.Conflict if this consumer became inactive with unacknowledged commits
      *   (`CONFLICT_FEED`). Discard them: the next call continues after the last acknowledgement.
-     * @throws QuorumliteException.Config if the feed exceeded its size limit (`CONFIG_FEED_LOST`) or was dropped.
+     * @throws QuorumliteException.Config if the feed discarded its changes (`CONFIG_FEED_LOST`) or was dropped.
      * @throws QuorumliteException.Closed if the node closes.
      */
     public suspend fun next(timeout: Duration? = null): Commit? {

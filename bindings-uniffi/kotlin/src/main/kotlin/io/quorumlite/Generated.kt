@@ -959,7 +959,10 @@ public data class FeedInfo(
     val lagBytes: Long,
     /** The size limit for unacknowledged records, in bytes. */
     val maxBytes: Long,
-    /** Whether the feed exceeded its size limit and stopped recording. */
+    /**
+     * Whether the feed has discarded its changes and stopped recording. `quorumlite health`
+     * fails until it is dropped.
+     */
     val lost: Boolean,
     /**
      * The URL to which the cluster sends the changes, or `null` if the application consumes
@@ -974,6 +977,11 @@ public data class FeedInfo(
      * The names and patterns of the databases that the feed follows instead of its own, if any.
      */
     val databases: List<String>,
+    /**
+     * Whether the feed is lost at its size limit. Otherwise the writes that would exceed it
+     * fail.
+     */
+    val lossy: Boolean,
 )
 
 internal fun io.quorumlite.ffi.FeedInfo.toPublic() = FeedInfo(
@@ -990,6 +998,7 @@ internal fun io.quorumlite.ffi.FeedInfo.toPublic() = FeedInfo(
     paused = paused,
     error = error,
     databases = databases,
+    lossy = lossy,
 )
 
 /** A device token that was issued and not revoked. The token itself is not stored. */

@@ -273,7 +273,7 @@ public open class AsyncDatabase(private val database: Database) {
      */
     @JvmOverloads
     public fun createFeed(name: String, options: FeedOptions = FeedOptions()): CompletableFuture<Void?> =
-        calls.completion { database.createFeed(name, options.tables, options.snapshot, options.maxBytes, options.webhook, options.databases) }
+        calls.completion { database.createFeed(name, options.tables, options.snapshot, options.maxBytes, options.webhook, options.databases, options.lossy) }
 
     /**
      * Opens a consumer, which starts after the last acknowledgement: see [Database.feed].

@@ -85,38 +85,46 @@ public class FeedOptions private constructor(
     internal val maxBytes: Long?,
     internal val webhook: Webhook?,
     internal val databases: List<String>?,
+    internal val lossy: Boolean,
 ) {
     /** The default options. */
-    public constructor() : this(null, false, null, null, null)
+    public constructor() : this(null, false, null, null, null, false)
 
     /** Sets `tables`: the tables to report; by default all, including future ones. */
     public fun tables(tables: List<String>): FeedOptions =
-        FeedOptions(tables.toList(), snapshot, maxBytes, webhook, databases)
+        FeedOptions(tables.toList(), snapshot, maxBytes, webhook, databases, lossy)
 
     /** Sets `snapshot`: starts the feed with the existing schema and rows. */
     public fun snapshot(snapshot: Boolean): FeedOptions =
-        FeedOptions(tables, snapshot, maxBytes, webhook, databases)
+        FeedOptions(tables, snapshot, maxBytes, webhook, databases, lossy)
 
     /**
-     * Sets `maxBytes`: the limit on unacknowledged changes; 1 GiB by default. A feed that
-     * exceeds it is lost.
+     * Sets `maxBytes`: the limit on unacknowledged changes; 1 GiB by default. A write that
+     * would exceed it fails.
      */
     public fun maxBytes(maxBytes: Long): FeedOptions =
-        FeedOptions(tables, snapshot, maxBytes, webhook, databases)
+        FeedOptions(tables, snapshot, maxBytes, webhook, databases, lossy)
 
     /**
      * Sets `webhook`: where the cluster sends the changes. Without it, consume them with
      * [AsyncDatabase.feed].
      */
     public fun webhook(webhook: Webhook): FeedOptions =
-        FeedOptions(tables, snapshot, maxBytes, webhook, databases)
+        FeedOptions(tables, snapshot, maxBytes, webhook, databases, lossy)
 
     /**
      * Sets `databases`: names or patterns of the databases to follow instead of `main`,
      * including future ones.
      */
     public fun databases(databases: List<String>): FeedOptions =
-        FeedOptions(tables, snapshot, maxBytes, webhook, databases.toList())
+        FeedOptions(tables, snapshot, maxBytes, webhook, databases.toList(), lossy)
+
+    /**
+     * Sets `lossy`: loses the feed and its changes at the limit, instead of failing writes with
+     * `BUSY_FEED_FULL`.
+     */
+    public fun lossy(lossy: Boolean): FeedOptions =
+        FeedOptions(tables, snapshot, maxBytes, webhook, databases, lossy)
 }
 
 /** Options for [AsyncDatabase.transaction]. Each method returns a modified copy. */
