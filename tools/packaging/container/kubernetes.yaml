@@ -90,7 +90,7 @@ spec:
           # No liveness probe: a failed node exits, and a restart does not restore a majority.
           readinessProbe:
             exec:
-              command: [quorumlite, health]
+              command: [quorumlite, health, --ready]
             periodSeconds: 5
             timeoutSeconds: 10
           resources:

@@ -40,7 +40,7 @@ pub async fn commit(
     let work = move || {
         let timeout = client::timeout();
         let consistency = Consistency::Session;
-        let options = Options { timeout, consistency, fence, ..Options::default() };
+        let options = Options { timeout, consistency, fence };
         let mut connection = Connection::open(&mount, MAIN, options)?;
         let limits = Limits::new(deadline(), &Cancel::new());
         connection.run("BEGIN IMMEDIATE", &limits)?;
