@@ -116,7 +116,7 @@ def test_a_write_of_the_native_api_has_its_files_too(deployment: Deployment) -> 
 
 
 def test_standbys_follow_names_modes_times_and_links(deployment: Deployment) -> None:
-    active = start(deployment)
+    active = start(deployment, "--exclude=secret")
     secret = active.folder / "secret"
     secret.write_text("outside")
     steps = [
@@ -215,32 +215,17 @@ def test_a_busy_writer_does_not_keep_a_commit_waiting(deployment: Deployment) ->
     until_mirrored(deployment)
 
 
-def test_a_skipped_file_blocks_no_commit_and_is_named(deployment: Deployment) -> None:
+def test_an_excluded_file_stays_on_its_machine(deployment: Deployment) -> None:
     active = start(deployment, "--max-file-bytes=1000", "--exclude=*.tmp", "--exclude=data/cache")
-    active.run("put('a/x.tmp'); put('cache/page'); put('a/cache/kept'); put('grows')")
+    active.run("put('a/x.tmp', bytes(1001)); put('cache/page'); put('a/cache/kept'); write([1])")
     standby = deployment.standbys[0]
-    eventually((standby.data / "grows").exists)
-    active.run("put('grows', bytes(1001)); write([1])")
-    assert "grows is not replicated, because it has more" in active.status()["files_warning"]
-    active.until_line("Raise --max-file-bytes")
     until_equal(lambda: sorted(describe(standby.data)), ["a", "a/cache", "a/cache/kept"])
 
     # The application finds them again when it returns to this machine.
     deployment.move_to(standby)
     deployment.move_to(active)
-    assert {"grows", "a/x.tmp", "cache/page"} <= describe(active.data).keys()
-    active.run(f"{TOOLS}\nput('grows', b'small'); write([2])")
+    assert {"a/x.tmp", "cache/page"} <= describe(active.data).keys()
     assert active.status()["files_warning"] is None
-
-
-def test_an_unreadable_file_blocks_no_commit_and_is_named(single: Member) -> None:
-    single.flags = list(OPTIONS)
-    if os.geteuid() == 0:
-        single.launcher = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]
-    single.start().run("os.close(os.open('data/locked', os.O_CREAT, 0)); write([1])")
-    assert "locked is not replicated, because it cannot be" in single.status()["files_warning"]
-    single.run("os.chmod('data/locked', 0o600); write([2])")
-    assert single.status()["files_warning"] is None
 
 
 def test_the_limit_for_databases_does_not_apply_to_files(single: Member) -> None:

@@ -214,7 +214,7 @@ def test_an_earlier_adopt_does_not_choose_the_source_of_a_later_folder(
 
 
 def test_a_link_does_not_lead_the_databases_of_a_standby_elsewhere(deployment: Deployment) -> None:
-    deployment.configure("--database", "data/", "--files", "data")
+    deployment.configure("--database", "data/", "--files", "data", "--exclude", "./outside")
     active = deployment.start_with([0])
     for member in deployment.members:
         (member.folder / "outside").mkdir()

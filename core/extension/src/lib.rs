@@ -8,3 +8,5 @@ mod jvm;
 mod node;
 #[cfg(target_os = "linux")]
 mod preload;
+#[cfg(target_os = "linux")]
+mod syncs;

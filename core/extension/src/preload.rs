@@ -22,6 +22,8 @@ extern "C" fn start() {
     if std::env::var_os(quorumlite_vfs::DIRECTORY_VARIABLE).is_none() {
         return;
     }
+    // The program may clear its environment before its first sync.
+    quorumlite_vfs::ReplicatedFolders::of_process();
     // The empty path stands for the program and the libraries that it has loaded. If they include
     // no SQLite, this loads the system's, which a plugin that is loaded later then gets too. A
     // program with a search path of its own is left alone, because it may expect a newer one.

@@ -42,10 +42,17 @@ impl Content {
             let Some((link, stat)) = parent.open_link(name)? else { return Ok(None) };
             (Box::new(io::Cursor::new(readlinkat(link, "", Vec::new())?.into_bytes())), stat)
         } else {
-            let Some((file, stat)) = parent.open_file(name, OFlags::RDONLY)? else {
-                return Ok(None);
-            };
-            (Box::new(file.take(stat.size)), stat)
+            match parent.open_file(name, OFlags::RDONLY) {
+                Ok(Some((file, stat))) => (Box::new(file.take(stat.size)), stat),
+                Ok(None) => return Ok(None),
+                // Some programs create their lock files without any permission.
+                Err(error) => match parent.stat_of(name)? {
+                    Some(stat) if stat.kind == Some(kind) && stat.size == 0 => {
+                        (Box::new(io::empty()), stat)
+                    }
+                    _ => return Err(error),
+                },
+            }
         };
         let chunk = Vec::with_capacity(stat.size.min(CHUNK_BYTES as u64) as usize);
         Ok(Some(Content { stat, source, chunk, hasher: Xxh3::new(), size: 0, is_sqlite: false }))

@@ -138,6 +138,13 @@ impl Directory {
         Ok((stat.kind == Some(Kind::Link)).then_some((link, stat)))
     }
 
+    /// Returns `None` unless `name` is a symbolic link.
+    pub(crate) fn target_of(&self, name: &OsStr) -> io::Result<Option<PathBuf>> {
+        let Some((link, _)) = self.open_link(name)? else { return Ok(None) };
+        let target = fs::readlinkat(link, "", Vec::new())?;
+        Ok(Some(OsStr::from_bytes(target.as_bytes()).into()))
+    }
+
     /// Creates a file that only this user can read. It fails if `name` exists.
     pub(crate) fn create_file(&self, name: &OsStr) -> io::Result<File> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | NO_LINKS;

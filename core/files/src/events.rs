@@ -24,10 +24,11 @@ use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use tokio::sync::oneshot;
 
-use crate::directory::{Directory, path_to};
+use crate::directory::{Directory, cannot, path_to};
 use crate::mounts::Mounts;
 use crate::selection::{Selection, is_reserved};
 use crate::stat::{self, Stat};
+use crate::tree::Kind;
 
 /// A close is the only event after writes through `mmap`.
 const WATCHED: WatchFlags = WatchFlags::CREATE
@@ -97,6 +98,8 @@ struct Queue {
     ignored: HashMap<Watch, HashSet<OsString>>,
     /// When the kernel's queue was last empty.
     drained_at: i64,
+    /// Why commits fail until a later batch has replicated all files.
+    refusal: Option<Error>,
     /// Why no more changes are replicated.
     end: Option<Error>,
 }
@@ -115,6 +118,7 @@ impl Events {
                 waiters: VecDeque::new(),
                 ignored: HashMap::new(),
                 drained_at: stat::now(),
+                refusal: None,
                 end: None,
             };
             io::Result::Ok(Events { inotify, wake_up, queue: Mutex::new(queue) })
@@ -171,6 +175,26 @@ impl Events {
         self.queue.lock().ignored.clear();
     }
 
+    /// Adds the event that a write through `mmap` lacks, for the file at `path`. If a `user` is given,
+    /// the file must be theirs. Blocks.
+    pub(crate) fn note_written(&self, path: &Path, user: Option<u32>) -> Result<()> {
+        let Some((folder, name)) = path.parent().zip(path.file_name()) else { return Ok(()) };
+        let is_their_file =
+            |stat: Stat| stat.kind == Some(Kind::File) && user.is_none_or(|user| user == stat.user);
+        let find_watch = || match Directory::open(folder)? {
+            Some(parent) if parent.stat_of(name)?.is_some_and(is_their_file) => {
+                self.identify(&parent).map(Some)
+            }
+            _ => Ok(None),
+        };
+        let Some(watch) = find_watch().map_err(cannot("watch", folder))? else { return Ok(()) };
+        let mut queue = self.queue.lock();
+        // After the event of an ordinary write, this one adds nothing.
+        self.drain(&mut queue);
+        queue.push(watch, name, Action::Changed);
+        Ok(())
+    }
+
     /// What a commit that begins now must wait for, if anything. This does not block.
     pub(crate) fn barrier(&self) -> Result<Option<Barrier>> {
         let mut queue = self.queue.lock();
@@ -182,7 +206,7 @@ impl Events {
             return Err(error.clone());
         }
         if queue.events.is_empty() {
-            return Ok(None);
+            return queue.refusal.clone().map_or(Ok(None), Err);
         }
         let (sender, receiver) = oneshot::channel();
         let barrier = queue.replicated + queue.events.len() as u64;
@@ -233,9 +257,11 @@ impl Events {
         queue.events.iter().skip(count).cloned().collect()
     }
 
-    /// Says that the result of the last [`Events::wait`] is replicated.
-    pub(crate) fn finish(&self) {
+    /// Says that the result of the last [`Events::wait`] is dealt with. With a `refusal`, some file is
+    /// not replicated, and commits fail until the next call.
+    pub(crate) fn finish(&self, refusal: Option<Error>) {
         let mut queue = self.queue.lock();
+        queue.refusal.clone_from(&refusal);
         let count = std::mem::take(&mut queue.taken);
         queue.events.drain(..count);
         queue.replicated += count as u64;
@@ -244,7 +270,7 @@ impl Events {
         // A commit continues on this thread, and the next one may ask for its barrier.
         drop(queue);
         for (_, waiter) in passed {
-            _ = waiter.send(Ok(()));
+            _ = waiter.send(refusal.clone().map_or(Ok(()), Err));
         }
     }
 
@@ -390,7 +416,7 @@ mod tests {
 
         assert_eq!(take(&events), ["earlier"]);
         assert!(barrier.try_recv().is_err());
-        events.finish();
+        events.finish(None);
         barrier.try_recv().unwrap().unwrap();
         assert_eq!(take(&events), ["later"]);
     }
@@ -402,7 +428,7 @@ mod tests {
         assert_eq!(take(&events), ["log"]);
         std::fs::write(home.path().join("log"), "two").unwrap();
         let mut barrier = events.barrier().unwrap().unwrap();
-        events.finish();
+        events.finish(None);
         assert!(barrier.try_recv().is_err());
     }
 }

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::content::Content;
 use crate::database::Database;
 use crate::directory::{Directory, cannot};
-use crate::replica::{FOLDER, Replica};
+use crate::replica::{FOLDER, LOST_AND_FOUND, Replica};
 use crate::selection::Folder;
 use crate::tree::{Digest, Kind, MAX_DEPTH};
 
@@ -210,28 +210,32 @@ impl Summary {
             let relative = prefix.join(&name);
             match stat.kind {
                 Some(Kind::Folder) if relative.iter().count() < MAX_DEPTH => {
-                    // What cannot be read is not replicated either.
-                    if let Ok(Some(inner)) = directory.folder(&name) {
-                        self.entries += i64::from(self.add(replica, &inner, &relative).is_ok());
+                    let Some(inner) = directory.folder(&name)? else { continue };
+                    match self.add(replica, &inner, &relative) {
+                        Ok(()) => self.entries += 1,
+                        Err(_) if name == LOST_AND_FOUND => {}
+                        Err(_) => self.add_file(&relative, Kind::Folder, 0),
                     }
                 }
-                Some(kind @ (Kind::File | Kind::Link))
-                    if stat.size <= replica.selection.max_file_bytes =>
-                {
-                    let Ok(Some(mut content)) = Content::open(directory, &name, kind) else {
-                        continue;
-                    };
-                    let Ok(digest) = content.digest() else { continue };
-                    self.hasher.update(relative.as_os_str().as_bytes());
-                    self.hasher.update(&[0, kind as u8]);
-                    self.hasher.update(&digest.to_le_bytes());
-                    self.files += 1;
-                    self.entries += 1;
+                Some(kind @ (Kind::File | Kind::Link)) => {
+                    let read = || Content::open(directory, &name, kind).ok()??.digest().ok();
+                    let fits = stat.size <= replica.selection.max_file_bytes;
+                    let digest = fits.then(read).flatten();
+                    self.add_file(&relative, kind, digest.unwrap_or(stat.size.into()));
                 }
                 _ => {}
             }
         }
         Ok(())
+    }
+
+    /// What cannot be replicated counts too, or another machine would start without it.
+    fn add_file(&mut self, relative: &Path, kind: Kind, digest: Digest) {
+        self.hasher.update(relative.as_os_str().as_bytes());
+        self.hasher.update(&[0, kind as u8]);
+        self.hasher.update(&digest.to_le_bytes());
+        self.files += 1;
+        self.entries += 1;
     }
 }
 

@@ -11,6 +11,8 @@
 //! waits for the changes before it (`events`). On the others, `mirror` makes the folders equal to
 //! the database. One thread does whichever applies (`worker`), and [`Replicator`] controls it.
 //!
+//! While a file cannot be replicated, all commits fail, because any of them may refer to it.
+//!
 //! `first_start` chooses the machine whose folders a cluster begins with, and [`Trash`] brings
 //! deleted files back. All access to the folders goes through `directory`, which follows no link.
 //!
@@ -42,6 +44,6 @@ mod worker;
 mod writer;
 
 pub use first_start::{Readiness, has_folders};
-pub use replicator::{Replicator, check_folders};
+pub use replicator::{Replicator, check_folders, folders_variable};
 pub use selection::Selection;
 pub use trash::{DeletedFile, Trash};

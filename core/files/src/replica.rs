@@ -1,5 +1,6 @@
 //! [`Replica`]: what one machine knows about the files, whether it is active or a standby.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -20,6 +21,8 @@ use crate::tree::{Entry, TOP, Tree};
 pub(crate) const FOLDER: &str = "files";
 /// The folder in each root that has the files that were set aside.
 pub(crate) const KEPT: &str = ".kept.quorumlite";
+/// The folder of root's at the top of most volumes. No application writes there.
+pub(crate) const LOST_AND_FOUND: &str = "lost+found";
 const INDEX: &str = "index.db";
 /// Has the key of each `--files` of the last `run`.
 const OWN_FOLDERS: &str = "folders";
@@ -40,6 +43,9 @@ pub(crate) struct Replica {
     pub(crate) index: Index,
     pub(crate) owners: Owners,
     pub(crate) notices: Arc<Notices>,
+    /// The folders that the mirror could not enter. The cluster has nothing in them, so no commit
+    /// depends on them.
+    pub(crate) strays: HashSet<PathBuf>,
 }
 
 impl Replica {
@@ -62,6 +68,7 @@ impl Replica {
             index: Index::open(&folder.join(INDEX))?,
             owners: Owners::default(),
             notices,
+            strays: HashSet::new(),
         })
     }
 
@@ -87,6 +94,12 @@ impl Replica {
     /// Whether `path` is a replicated database, or one of its journals. The node manages those.
     pub(crate) fn is_database(&self, path: &Path) -> bool {
         self.selection.database_at(path).is_some_and(|name| self.node.has_database(&name))
+    }
+
+    /// Whether `path` is a replicated database, or becomes one when the application creates it.
+    pub(crate) fn is_named_database(&self, path: &Path) -> bool {
+        let name = self.selection.database_at(path);
+        self.is_database(path) || name.is_some_and(|name| self.selection.places.names_file(&name))
     }
 
     /// Whether `path` belongs to a database whose files the node has yet to move or delete. The log

@@ -1,5 +1,8 @@
 //! [`Replicator`]: how `quorumlite run` controls the replication of its folders.
 
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use quorumlite::Node;
@@ -7,9 +10,10 @@ use quorumlite::folders::{self, Barrier, FolderReplicator, OwnedNode};
 use quorumlite::supervision::Fence;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::threads;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_vfs::{Mount, Options};
+use quorumlite_pages::proto::SyncFiles;
+use quorumlite_vfs::{Mount, Options, ReplicatedFolders};
 use tokio::sync::oneshot;
 
 use crate::claims::Claims;
@@ -29,13 +33,13 @@ const STACK_BYTES: usize = 16 << 20;
 pub struct Replicator {
     node: Node,
     owned: OwnedNode,
-    selection: Arc<Selection>,
     requests: mpsc::Sender<Request>,
     shared: Arc<Shared>,
 }
 
 /// What the node uses.
 struct Shared {
+    selection: Arc<Selection>,
     notices: Arc<Notices>,
     /// The last instance on this machine. It stays after its end, so that its commits keep failing.
     instance: Mutex<Option<Instance>>,
@@ -48,6 +52,12 @@ struct Instance {
     is_active: bool,
 }
 
+impl Shared {
+    fn active(&self) -> Option<Instance> {
+        self.instance.lock().clone().filter(|instance| instance.is_active)
+    }
+}
+
 impl FolderReplicator for Shared {
     fn barrier(&self, fence: Option<Fence>) -> Result<Option<Barrier>> {
         let instance = self.instance.lock().clone();
@@ -57,6 +67,22 @@ impl FolderReplicator for Shared {
             Some(instance) => instance.events.barrier(),
             None => Ok(None),
         }
+    }
+
+    fn sync_barrier(&self, request: &SyncFiles) -> Result<Option<Barrier>> {
+        let path = Path::new(OsStr::from_bytes(&request.path));
+        if !self.selection.replicates(path) {
+            return Ok(None);
+        }
+        let Some(instance) = self.active() else {
+            let message = "the application does not run on this machine, so the files that change \
+                           here are not replicated";
+            return Err(Error::new(ErrorCode::InstanceReplaced, message));
+        };
+        if request.may_be_mapped {
+            instance.events.note_written(path, request.user)?;
+        }
+        instance.events.barrier()
     }
 
     fn warning(&self) -> Option<String> {
@@ -100,9 +126,9 @@ impl Replicator {
         let (requests, received) = mpsc::channel();
         threads::spawn_with_stack("quorumlite-files", STACK_BYTES, move || worker.run(&received))
             .map_err(threads::spawn_error)?;
-        let shared = Arc::new(Shared { notices, instance: Mutex::default() });
+        let shared = Arc::new(Shared { selection, notices, instance: Mutex::default() });
         owned.set_replicator(shared.clone());
-        Ok(Replicator { node: node.clone(), owned, selection, requests, shared })
+        Ok(Replicator { node: node.clone(), owned, requests, shared })
     }
 
     /// Does this machine's part in choosing the source of new folders. The call must be repeated until
@@ -130,12 +156,12 @@ impl Replicator {
     ///
     /// # Errors
     /// A file cannot be written; `CONFIG_DATABASES` if the cluster has a folder that this machine
-    /// lacks; those of a commit.
+    /// lacks; `CONFIG_FILES` if a file cannot be replicated; those of a commit.
     pub async fn activate(&self, fence: Option<Fence>) -> Result<()> {
-        if let Some(instance) = self.active() {
+        if let Some(instance) = self.shared.active() {
             return instance.events.check_running();
         }
-        let events = Arc::new(Events::new(self.selection.clone())?);
+        let events = Arc::new(Events::new(self.shared.selection.clone())?);
         fence.inspect(|fence| self.owned.require_barrier(*fence));
         *self.shared.instance.lock() =
             Some(Instance { fence, events: events.clone(), is_active: true });
@@ -145,7 +171,7 @@ impl Replicator {
 
     /// Why the files of the active instance are no longer replicated. It must then be ended.
     pub fn failure(&self) -> Option<Error> {
-        self.active()?.events.check_running().err()
+        self.shared.active()?.events.check_running().err()
     }
 
     /// Waits until all changes so far are replicated.
@@ -175,10 +201,6 @@ impl Replicator {
         _ = self.ask(Request::Close).await;
     }
 
-    fn active(&self) -> Option<Instance> {
-        self.shared.instance.lock().clone().filter(|instance| instance.is_active)
-    }
-
     async fn ask<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Result<T> {
         let (answer, answered) = oneshot::channel();
         self.requests.send(request(answer)).map_err(|_| Error::closed())?;
@@ -191,9 +213,29 @@ impl Replicator {
 /// # Errors
 /// `Config` (`CONFIG_DATABASES`) if the node of `mount` has one; those of a read.
 pub fn check_folders(mount: &Mount) -> Result<()> {
+    check_covers(mount, &replicated_keys(mount)?, None)
+}
+
+/// The environment variable that makes a command's syncs wait for the folders of `selection`, or
+/// without one for those that the node of `mount` has. Blocks.
+///
+/// # Errors
+/// Those of a read.
+pub fn folders_variable(
+    mount: &Mount,
+    selection: Option<&Selection>,
+) -> Result<(&'static str, OsString)> {
+    let paths: Vec<_> = match selection {
+        Some(selection) => selection.folders.iter().map(|folder| folder.path.clone()).collect(),
+        None => replicated_keys(mount)?.iter().map(|key| mount.places().path_of(key)).collect(),
+    };
+    Ok(ReplicatedFolders::variable(&paths))
+}
+
+fn replicated_keys(mount: &Mount) -> Result<Vec<String>> {
     if !Database::exists(mount) {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let options = Options { consistency: Consistency::None, ..mount.default_options() };
-    check_covers(mount, &Database::open(mount, options)?.folders()?, None)
+    Database::open(mount, options)?.folders()
 }

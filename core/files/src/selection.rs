@@ -12,6 +12,9 @@ use quorumlite_pages::{Places, RESERVED_SUFFIX, resolve};
 /// What follows the name of a database in the names of SQLite's other files.
 pub(crate) const JOURNAL_SUFFIXES: [&str; 3] = ["-wal", "-shm", "-journal"];
 
+/// These lead to another file in each process.
+const STREAMS: [&str; 4] = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc"];
+
 const MATCHING: MatchOptions = MatchOptions {
     case_sensitive: true,
     require_literal_separator: true,
@@ -102,8 +105,9 @@ impl Selection {
         let invalid =
             |reason: &str| Error::invalid(format!("--files {}: {reason}", given.display()));
         let path = resolve(given);
-        let key = self.places.path_from_root(&path);
-        let key = key.ok_or_else(|| invalid("the path must be UTF-8"))?;
+        let is_one_line = !path.as_os_str().as_bytes().contains(&b'\n');
+        let key = self.places.path_from_root(&path).filter(|_| is_one_line);
+        let key = key.ok_or_else(|| invalid("the path must be one line of UTF-8"))?;
         if path.exists() && !path.is_dir() {
             return Err(invalid(
                 "that is a file. Name its folder, and --exclude what must not be replicated",
@@ -129,13 +133,42 @@ impl Selection {
     /// Whether the user has excluded `path`, or it is Quorumlite's own.
     pub(crate) fn is_excluded(&self, path: &Path) -> bool {
         let name = path.file_name().unwrap_or_default();
-        let matches = |patterns: &[Pattern], text: &OsStr| {
-            patterns.iter().any(|pattern| pattern.matches_with(&text.to_string_lossy(), MATCHING))
-        };
-        is_reserved(name)
-            || matches(&self.name_patterns, name)
-            || matches(&self.path_patterns, path.as_os_str())
+        is_reserved(name) || matches(&self.name_patterns, name) || self.is_excluded_by_path(path)
+    }
+
+    fn is_excluded_by_path(&self, path: &Path) -> bool {
+        matches(&self.path_patterns, path.as_os_str())
             || self.own_folders.iter().any(|folder| folder.as_os_str() == path.as_os_str())
+    }
+
+    /// Whether `path` is within a folder, and neither it nor a folder on the way is excluded.
+    pub(crate) fn replicates(&self, path: &Path) -> bool {
+        let is_replicated_in = |folder: &Folder| {
+            let mut way = path.ancestors().take_while(|above| above.starts_with(&folder.path));
+            path.starts_with(&folder.path) && !way.any(|above| self.is_excluded(above))
+        };
+        !path.components().any(|part| part == Component::ParentDir)
+            && self.folders.iter().any(is_replicated_in)
+    }
+
+    /// Where the link at `path` leads with its `target`, if files there would be lost without a word:
+    /// that place is in no folder, and is not excluded. This follows the links on the disk.
+    pub(crate) fn uncovered_target(&self, path: &Path, target: &Path) -> Option<PathBuf> {
+        if self.has_target(path, target) {
+            return None;
+        }
+        let written = path.with_file_name("").join(target);
+        let real = resolve(&written);
+        // The name of a folder above it may match by chance.
+        let is_excluded = |target: &Path| {
+            self.is_excluded(target) || target.ancestors().any(|up| self.is_excluded_by_path(up))
+        };
+        let is_covered = self.folders.iter().any(|folder| real.starts_with(&folder.path))
+            || is_excluded(&real)
+            || target.is_absolute() && is_excluded(target);
+        let has_no_data = STREAMS.iter().any(|stream| target.starts_with(stream))
+            || real.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir());
+        (!is_covered && !has_no_data).then_some(real)
     }
 
     /// Whether the `target` of a link at `path` is within the folders, whatever other links there are.
@@ -162,6 +195,10 @@ impl Selection {
         let database = without_journal_suffix(path.as_os_str());
         self.places.name_of(Path::new(database))
     }
+}
+
+fn matches(patterns: &[Pattern], text: &OsStr) -> bool {
+    patterns.iter().any(|pattern| pattern.matches_with(&text.to_string_lossy(), MATCHING))
 }
 
 /// Whether `name` is that of a data directory, or of a file that we have set aside or are writing.

@@ -18,6 +18,7 @@ use crate::events::Events;
 use crate::first_start::{self, Choice, Readiness};
 use crate::index::Identities;
 use crate::mirror::{Mirror, Purpose};
+use crate::notices::Topic;
 use crate::replica::Replica;
 use crate::selection::{Folder, Selection};
 
@@ -255,6 +256,8 @@ impl Worker {
         if has_begun {
             self.sources.clear();
             events.end(capture.run().message());
+            // A standby sets those files aside.
+            self.replica.notices.retain(Topic::Skipped, |_| false);
         }
         if events.count() > 0 {
             self.replica.index.distrust_recent();
@@ -285,6 +288,7 @@ impl Worker {
         let is_source = self.is_standalone && index.is_source(&self.claims.identities());
         index.set_source(&if is_source { self.claims.identities() } else { Identities::new() })?;
         let purpose = if is_source { Purpose::FillGaps } else { Purpose::Takeover };
+        self.replica.strays.clear();
         self.mirror(&database, true, purpose, &|| events.check_running())?;
         if self.is_standalone {
             self.replica.index.set_source(&self.claims.identities())?;

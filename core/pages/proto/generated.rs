@@ -149,7 +149,7 @@ pub struct Request {
     pub timeout_ms: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "2, 3, 4, 5, 6, 7, 8, 16, 9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20, 21, 30, 31, 32"
+        tags = "2, 3, 4, 5, 6, 7, 8, 16, 9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20, 21, 30, 31, 32, 45, 46"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -221,6 +221,11 @@ pub mod request {
         /// From a guest that may not write this database: gives its file and folders the cluster's modes and owners now.
         #[prost(string, tag = "32")]
         ApplyPermissions(::prost::alloc::string::String),
+        /// Gives the database file itself every commit, if no snapshot is in the way. It is cheaper than a checkpoint.
+        #[prost(message, tag = "45")]
+        WriteThrough(super::Empty),
+        #[prost(message, tag = "46")]
+        SyncFiles(super::SyncFiles),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -262,6 +267,22 @@ pub struct PlainFile {
     /// The node sets this to the user of a guest, which may claim only a file of its own.
     #[prost(uint32, optional, tag = "3")]
     pub owner: ::core::option::Option<u32>,
+}
+/// Waits for the changes to the folders of `run --files` so far, as a commit does. It needs no `open`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SyncFiles {
+    /// What the application has synced, absolute and without links. Nothing waits for an excluded path.
+    #[prost(bytes = "vec", tag = "1")]
+    pub path: ::prost::alloc::vec::Vec<u8>,
+    /// The file may have been written through `mmap`, which the system does not report.
+    #[prost(bool, tag = "2")]
+    pub may_be_mapped: bool,
+    /// See `Commit.fence`.
+    #[prost(sfixed64, optional, tag = "3")]
+    pub fence: ::core::option::Option<i64>,
+    /// The node sets this to the user of a guest.
+    #[prost(uint32, optional, tag = "4")]
+    pub user: ::core::option::Option<u32>,
 }
 /// From a guest, which cannot record links: asks for the name of a database that may be behind one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -27,6 +27,7 @@ mod denials;
 mod dirty_pages;
 mod errors;
 mod extension;
+mod folders;
 mod functions;
 #[cfg_attr(not(target_os = "linux"), path = "no_guest.rs")]
 mod guest;
@@ -57,6 +58,7 @@ pub use conditions::{CONDITIONS_TABLE, condition_statement};
 pub use denials::DENIALS_VARIABLE;
 pub use errors::{SQLITE_IOERR_COMMIT_UNKNOWN, capture_error};
 pub use extension::{register_at_start, register_bundled, register_in};
+pub use folders::ReplicatedFolders;
 pub use interrupt::Interruption;
 pub use link::{Connector, Link};
 pub use mount::{DIRECTORY_VARIABLE, Mount, Options};

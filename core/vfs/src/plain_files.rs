@@ -2,18 +2,22 @@
 //!
 //! Such a file may be a replicated one that was just renamed, and that the node must complete
 //! before it is read. And if the application writes to it, the node warns that it is not
-//! replicated, or adopts it once it is renamed into a place. Only the first write passes through
-//! here.
+//! replicated, or adopts it once it is renamed into a place.
+//!
+//! In a folder of `run --files`, such a database and its journals are replicated as ordinary files.
+//! Each commit then waits for that, because SQLite does not sync the last step of all commits.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 
 use rusqlite::ffi::{self, sqlite3_file, sqlite3_int64, sqlite3_io_methods};
 
+use crate::errors::SQLITE_IOERR_COMMIT_UNKNOWN;
+use crate::folders::ReplicatedFolders;
 use crate::methods::guard;
 use crate::mount::Mount;
+use crate::vfs::path_of;
 
-/// Follows the next VFS's data in a `sqlite3_file`, whose `pMethods` points here until the first
-/// write.
+/// Follows the next VFS's data in a `sqlite3_file`, whose `pMethods` points here.
 #[repr(C)]
 struct Watch {
     methods: sqlite3_io_methods,
@@ -33,7 +37,7 @@ fn offset_of_watch(next_size: c_int) -> usize {
 }
 
 /// Reports a database that the next VFS has just opened, and arranges to report the first write to
-/// it or to its WAL.
+/// it or to its WAL, and to replicate its commits.
 ///
 /// # Safety
 /// The arguments must be those of a successful `xOpen`, and `file` must have [`size_with_watch`]
@@ -59,7 +63,10 @@ pub(crate) unsafe fn watch(
         if is_database {
             report(CStr::from_ptr(name), false, false);
         }
-        let methods = sqlite3_io_methods { xWrite: Some(first_write), ..*original };
+        let mut methods = sqlite3_io_methods { xWrite: Some(first_write), ..*original };
+        if is_database && ReplicatedFolders::of_process().is_some() {
+            methods.xFileControl = Some(file_control);
+        }
         let watch = file.byte_add(offset_of_watch(next_size)).cast::<Watch>();
         watch.write(Watch { methods, original, name, is_wal });
         (*file).pMethods = watch.cast();
@@ -75,11 +82,37 @@ unsafe extern "C" fn first_write(
     // SAFETY: only the methods of a `Watch` have this function. The arguments are passed on
     // unchanged.
     unsafe {
-        let Watch { original, name, is_wal, .. } = (*file).pMethods.cast::<Watch>().read();
-        (*file).pMethods = original;
+        let watch = (*file).pMethods.cast::<Watch>().cast_mut();
+        let Watch { original, name, is_wal, .. } = watch.read();
+        (*watch).methods.xWrite = (*original).xWrite;
         report(CStr::from_ptr(name), is_wal, true);
         (*original).xWrite.map_or(ffi::SQLITE_IOERR_WRITE, |write| write(file, bytes, len, offset))
     }
+}
+
+unsafe extern "C" fn file_control(
+    file: *mut sqlite3_file,
+    op: c_int,
+    argument: *mut c_void,
+) -> c_int {
+    // SAFETY: only the methods of a `Watch` have this function. The arguments are passed on
+    // unchanged.
+    unsafe {
+        let Watch { original, name, .. } = (*file).pMethods.cast::<Watch>().read();
+        if op == ffi::SQLITE_FCNTL_COMMIT_PHASETWO && !replicate_commit(CStr::from_ptr(name)) {
+            return SQLITE_IOERR_COMMIT_UNKNOWN;
+        }
+        (*original).xFileControl.map_or(ffi::SQLITE_NOTFOUND, |control| control(file, op, argument))
+    }
+}
+
+/// Returns false if the database `name` is in a replicated folder, and its commit may be lost.
+fn replicate_commit(name: &CStr) -> bool {
+    let Some((folders, path)) = ReplicatedFolders::of_process().zip(path_of(name.to_bytes()))
+    else {
+        return true;
+    };
+    !folders.contains(path) || folders.replicate(path, false)
 }
 
 fn report(name: &CStr, is_wal: bool, is_written: bool) {

@@ -170,6 +170,15 @@ impl Snapshot {
         Ok(true)
     }
 
+    /// Whether the files have changed since the snapshot was taken. This needs no system call.
+    pub(crate) fn is_outdated(&self) -> bool {
+        match &self.files {
+            Some(files) => files.own.unchanged_position().is_none(),
+            // The commit that creates the database closes its files.
+            None => self.state.exists(),
+        }
+    }
+
     /// The size of the real WAL's frames in bytes, including those after the snapshot.
     pub(crate) fn wal_bytes(&self) -> u64 {
         self.files.as_ref().map_or(0, |files| files.own.wal_bytes())

@@ -341,8 +341,12 @@ unsafe extern "C" fn open(
                 ffi::SQLITE_OPEN_MAIN_DB => {
                     let has =
                         |parameter: &CStr| (api.uri_boolean)(name, parameter.as_ptr(), 0) != 0;
-                    let file = open_database(mount, database, flags, has)?;
                     let is_default = was_made_default.load(SeqCst);
+                    // The native API opens the VFS by its name, and has `backup` for copies.
+                    let may_be_copied = mount.places.has_place(&database)
+                        || is_default && !mount.places.is_private(&database);
+                    let mut file = open_database(mount, database, flags, has)?;
+                    file.may_be_copied = may_be_copied;
                     if is_default {
                         // `sqlite3_shutdown` may have removed it. SQLite runs it after it has
                         // opened the file.

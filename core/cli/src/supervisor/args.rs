@@ -20,10 +20,10 @@ pub struct RunArgs {
     #[arg(long, value_name = "FOLDER")]
     pub files: Vec<PathBuf>,
     /// Leave something out of --files: a name at any depth, such as '*.log', or a path with a slash,
-    /// such as data/cache. May be repeated.
+    /// such as data/cache. It may also be the target of a link. May be repeated.
     #[arg(long, value_name = "PATTERN", requires = "files")]
     pub exclude: Vec<String>,
-    /// The size of the largest file that --files replicates. The log and the status name larger ones.
+    /// The size of the largest file that --files replicates. A larger one makes commits fail.
     #[arg(long, value_name = "BYTES", default_value_t = 2 << 30, requires = "files")]
     pub max_file_bytes: u64,
     /// On how many machines of a cluster the command runs. It is started again whenever it ends.

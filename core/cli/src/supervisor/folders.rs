@@ -5,7 +5,9 @@ use std::sync::{Arc, OnceLock, mpsc};
 use quorumlite::pages::{Mount, Options, Places};
 use quorumlite::supervision::Fence;
 use quorumlite::{Error, ErrorCode, Node, Result};
-use quorumlite_files::{Readiness, Replicator, Selection, check_folders, has_folders};
+use quorumlite_files::{
+    Readiness, Replicator, Selection, check_folders, folders_variable, has_folders,
+};
 use tokio::task::spawn_blocking;
 
 use super::args::{Instances, RunArgs};
@@ -124,6 +126,18 @@ impl Folders {
         spawn_blocking(move || check_folders(&mount)).await.map_err(|_| Error::closed())?
     }
 
+    /// The variables with which the syncs of a command wait for its files. A command beside the
+    /// application needs no `--files` for that.
+    ///
+    /// # Errors
+    /// Those of a read.
+    pub async fn variables(&self) -> Result<hooks::Variables> {
+        let mount = self.mount.clone();
+        let selection = self.selection.clone();
+        let found = spawn_blocking(move || folders_variable(&mount, selection.as_ref()));
+        Ok(vec![found.await.map_err(|_| Error::closed())??])
+    }
+
     /// Whether this node has ever run with `--files`.
     pub fn were_used(&self) -> bool {
         has_folders(self.mount.dir())
@@ -161,11 +175,14 @@ impl Folders {
         Some(self.replicator.get()?.failure()?.message().to_owned())
     }
 
-    /// Waits until the changes so far are replicated, and returns whether they are.
-    pub async fn flush(&self) -> bool {
+    /// Waits until the changes so far are replicated.
+    ///
+    /// # Errors
+    /// Why they cannot be.
+    pub async fn flush(&self) -> Result<()> {
         match self.replicator.get() {
-            Some(replicator) => replicator.flush().await.is_ok(),
-            None => true,
+            Some(replicator) => replicator.flush().await,
+            None => Ok(()),
         }
     }
 

@@ -83,8 +83,9 @@ pub async fn run(
     let dir = held.replication.dir();
     // A `run` within the active instance belongs to that instance.
     let writes_as = Instance::of(dir).and_then(|instance| instance.fence).or(fence);
-    let variables = held.replication.variables(writes_as);
-    let (variables, folder) = match variables.and_then(|variables| {
+    let folders = &held.replication.folders;
+    let (variables, folder) = match folders.variables().await.and_then(|mut variables| {
+        variables.extend(held.replication.variables(writes_as)?);
         hooks::with_startup_folder(dir, &held.replication.extension, variables)
     }) {
         Ok(environment) => environment,
@@ -119,7 +120,6 @@ pub async fn run(
         is_service: is_application,
     };
     let mut writers = held.replication.watch_writers(rules, exit.clone()).await;
-    let folders = &held.replication.folders;
     // A second `run` of a standalone node is no application, whose `run` may have --files.
     let is_first = is_application && (held.is_member || held.node.is_owner());
     let _other_files = if is_first { folders.watch_other_files().await } else { None };
@@ -156,17 +156,33 @@ pub async fn run(
         (Some(reason), End::Exited(_)) => End::Failed { reason, status: 1 },
         (_, end) => end,
     };
-    if folders.failure().is_none()
-        && tokio::time::timeout(time.max(SHORT_STOP_TIME), folders.flush()).await != Ok(true)
-    {
-        say("warning: the last changes to the files of --files were not replicated").await;
-    }
+    let end = flush_files(held, end, time.max(SHORT_STOP_TIME)).await;
     supervision.finish(time).await;
     // Elsewhere, descendants may be left, whose children would write to the plain file without it.
     if cfg!(any(target_os = "linux", windows)) {
         let removed = tokio::task::spawn_blocking(|| fs::remove_dir_all(folder));
         _ = tokio::time::timeout(KILL_TIME, removed).await;
     }
+    end
+}
+
+/// Waits up to `time` for the command's last changes to its files. Without them, it has not succeeded.
+async fn flush_files(held: &HeldNode, end: End, time: Duration) -> End {
+    const LOST: &str = "the last changes to the files of --files were not replicated";
+    let folders = &held.replication.folders;
+    let is_success = matches!(&end, End::Exited(status) if status.success());
+    if !is_success && folders.failure().is_some() {
+        return end;
+    }
+    let reason = match tokio::time::timeout(time, folders.flush()).await {
+        Ok(Ok(())) => return end,
+        Ok(Err(error)) => format!("{LOST}: {}", error.message()),
+        Err(_) => LOST.to_owned(),
+    };
+    if is_success {
+        return End::Failed { reason, status: 1 };
+    }
+    say(format!("warning: {reason}")).await;
     end
 }
 

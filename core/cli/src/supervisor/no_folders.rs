@@ -7,6 +7,7 @@ use quorumlite::supervision::Fence;
 use quorumlite::{Error, Node, Result};
 
 use super::args::RunArgs;
+use crate::hooks;
 
 pub struct Folders;
 
@@ -33,6 +34,10 @@ impl Folders {
         Ok(None)
     }
 
+    pub async fn variables(&self) -> Result<hooks::Variables> {
+        Ok(Vec::new())
+    }
+
     pub fn were_used(&self) -> bool {
         false
     }
@@ -53,8 +58,8 @@ impl Folders {
         None
     }
 
-    pub async fn flush(&self) -> bool {
-        true
+    pub async fn flush(&self) -> Result<()> {
+        Ok(())
     }
 
     pub fn deactivate(&self) {}

@@ -1,4 +1,4 @@
-//! [`Folders`]: makes commits wait for the ordinary files that `run --files` replicates.
+//! [`Folders`]: makes commits and syncs wait for the ordinary files that `run --files` replicates.
 //!
 //! The crate `quorumlite-files` does that work, in the process that owns the node. A row may refer
 //! to any file that was written before its commit began, so the commit must follow those files in
@@ -7,7 +7,9 @@
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, OnceLock};
 
+use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_pages::proto::SyncFiles;
 use quorumlite_system::Fence;
 use tokio::sync::oneshot;
 
@@ -16,13 +18,20 @@ use crate::replica::Replica;
 /// Completes when the changes to files that precede it are on disk on a majority.
 pub type Barrier = oneshot::Receiver<Result<()>>;
 
-/// What the node needs from `run --files`. No method may block.
+/// What the node needs from `run --files`. Only [`FolderReplicator::sync_barrier`] may block.
 pub trait FolderReplicator: Send + Sync {
     /// What a commit that has `fence` and begins now must wait for, if anything.
     ///
     /// # Errors
-    /// `INSTANCE_REPLACED` if the files of that instance are no longer replicated.
+    /// `INSTANCE_REPLACED` if the files of that instance are no longer replicated; `CONFIG_FILES` if
+    /// one of them cannot be.
     fn barrier(&self, fence: Option<Fence>) -> Result<Option<Barrier>>;
+
+    /// What the sync in `request` must wait for, if anything.
+    ///
+    /// # Errors
+    /// As [`FolderReplicator::barrier`], and `INSTANCE_REPLACED` on a standby.
+    fn sync_barrier(&self, request: &SyncFiles) -> Result<Option<Barrier>>;
 
     /// See `Status::files_warning`.
     fn warning(&self) -> Option<String>;
@@ -71,6 +80,23 @@ impl Folders {
             Some(barrier) => Folders::pass(barrier).await,
             None => Ok(()),
         }
+    }
+
+    /// Waits for the files that precede the application's sync in `request`.
+    ///
+    /// # Errors
+    /// Why they cannot be replicated. Any user can be a guest, so a guest is told no path.
+    pub(crate) async fn sync(&self, request: SyncFiles) -> Result<()> {
+        let Some(replicator) = self.replicator.get().cloned() else {
+            return self.await_files(request.fence).await;
+        };
+        let is_guest = request.user.is_some();
+        let passed = match env::blocking(move || replicator.sync_barrier(&request)).await {
+            Ok(Some(barrier)) => Folders::pass(barrier).await,
+            begun => begun.map(drop),
+        };
+        let vague = "the files of --files cannot be replicated: the log of `run` says why";
+        passed.map_err(|error| if is_guest { Error::new(error.code(), vague) } else { error })
     }
 
     pub(crate) async fn pass(barrier: Barrier) -> Result<()> {

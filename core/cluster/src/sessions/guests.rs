@@ -154,6 +154,10 @@ impl Guest {
                 file.owner = Some(self.user);
                 Ok(())
             }
+            Call::SyncFiles(request) => {
+                request.user = Some(self.user);
+                Ok(())
+            }
             _ if self.unproven.is_some() => Err(denied("do that")),
             Call::Commit(commit) => check_commit(commit),
             Call::Resume(resume) => {
@@ -174,6 +178,7 @@ impl Guest {
             | Call::AwaitPending(_)
             | Call::AwaitChunks(_)
             | Call::Checkpoint(_)
+            | Call::WriteThrough(_)
             | Call::RewindWal(_)
             | Call::Close(_) => Ok(()),
             Call::Check(_) => Err(denied(CONDITIONS)),

@@ -147,6 +147,8 @@ impl Session {
             Call::Resume(request) => reply.index = self.resume(node, request, deadline).await?,
             Call::Check(condition) => check_condition(node, &condition, deadline).await?,
             Call::Checkpoint(truncates) => self.checkpoint(node, truncates).await?,
+            Call::WriteThrough(_) => self.write_through(node).await?,
+            Call::SyncFiles(request) => files.folders.sync(request).await?,
             Call::RewindWal(_) => reply.must_pause = self.rewind_wal(node).await?,
             Call::Close(_) => self.close(node).await,
             Call::Supervise(request) => files.checker.supervise(request, &mut self.runner).await?,
@@ -397,6 +399,11 @@ impl Session {
         }
         let message = "a reader delays the checkpoint";
         Err(Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message))
+    }
+
+    async fn write_through(&self, node: &Sessions) -> Result<()> {
+        let name = self.user.as_ref().ok_or_else(malformed)?.name().to_owned();
+        node.replica.on_store(move |store| store.wals().write_through(&name)).await?
     }
 
     /// Returns whether the connection should wait and ask again.

@@ -45,6 +45,9 @@ pub(super) struct Work {
     pub(super) scans_all: bool,
     pub(super) checks_roots: bool,
     pub(super) retries_skipped: bool,
+    /// The application has yet to start. If a file cannot be replicated, nothing is published, because
+    /// another machine would then start without it.
+    pub(super) is_first: bool,
 }
 
 /// What a batch has done.
@@ -162,7 +165,11 @@ impl<'a> Batch<'a> {
         // What was seen after a change of the volumes must not be published.
         self.events.count();
         self.events.check_running()?;
-        self.publish()
+        self.forget_skipped_without_folder();
+        match self.watched.refusal() {
+            Some(refusal) if work.is_first => Err(refusal),
+            _ => self.publish(),
+        }
     }
 
     /// The events for the next pass, out of those after the batch's `own_count`.
@@ -212,13 +219,16 @@ impl<'a> Batch<'a> {
     }
 
     fn retry_skipped(&mut self) {
-        let Batch { watched, replica, pending, .. } = self;
-        watched.skipped.retain(|slot, path| {
-            let has_folder = replica.tree.get(slot.0).is_some();
-            if has_folder {
-                pending.insert(slot.clone(), Suspicion::ALL);
-            } else {
-                replica.notices.remove(Topic::Skipped, path);
+        let slots = self.watched.skipped.keys().cloned();
+        self.pending.extend(slots.map(|slot| (slot, Suspicion::ALL)));
+    }
+
+    fn forget_skipped_without_folder(&mut self) {
+        let Batch { watched, replica, .. } = self;
+        watched.skipped.retain(|slot, skipped| {
+            let has_folder = replica.tree.lineage(slot.0).is_some();
+            if !has_folder {
+                replica.notices.remove(Topic::Skipped, &skipped.path);
             }
             has_folder
         });

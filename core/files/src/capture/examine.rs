@@ -10,11 +10,13 @@ use quorumlite_base::error::{Error, Result};
 use super::batch::{Batch, Suspicion};
 use super::root::{Root, lost};
 use super::trail::Finding;
+use super::watched::Skipped;
 use crate::content::Content;
 use crate::directory::{Directory, cannot, lacks_resources, out_of_resources};
 use crate::events::Watch;
 use crate::index::key_of;
 use crate::notices::Topic;
+use crate::replica::LOST_AND_FOUND;
 use crate::selection::{JOURNAL_SUFFIXES, without_journal_suffix};
 use crate::stat::Stat;
 use crate::tree::{Entry, Id, Kind, MAX_DEPTH, TOP};
@@ -37,7 +39,8 @@ enum Obstacle {
     Replaced,
     /// It is not where the tree says, and must be examined once the tree has caught up.
     Displaced,
-    /// It is left as it is in the tree, and the user is told this reason.
+    /// It is left as it is in the tree, so the other machines keep their version. Commits fail for
+    /// this reason.
     Skipped(String),
     /// The whole batch fails.
     Failure(Error),
@@ -153,16 +156,33 @@ impl Batch<'_> {
             Err(Obstacle::Failure(error)) => return Err(error),
         }
         if let Some(before) =
-            skipped_before.filter(|before| skip_reason.is_none() || *before != path)
+            skipped_before.filter(|before| skip_reason.is_none() || before.path != path)
         {
-            self.replica.notices.remove(Topic::Skipped, &before);
+            self.replica.notices.remove(Topic::Skipped, &before.path);
         }
         if let Some(reason) = skip_reason {
-            let text = format!("{} is not replicated, because {reason}", path.display());
-            self.replica.notices.set(Topic::Skipped, &path, text);
-            self.watched.skipped.insert(slot(), path);
+            self.skip(name, &reason);
         }
         Ok(())
+    }
+
+    fn skip(&mut self, name: Name, reason: &str) {
+        let found = name.parent.stat_of(name.name).ok().flatten();
+        let found_as = |kind| found.filter(|stat| stat.kind == Some(kind));
+        // If the file was renamed, its stored version must not count as deleted.
+        if let Some(id) = found_as(Kind::File).and_then(|stat| self.identify(name, &stat)) {
+            self.place(name, id, Kind::File);
+        }
+        let belongs_to_volume = name.name == LOST_AND_FOUND && found_as(Kind::Folder).is_some();
+        let is_stray = belongs_to_volume || self.replica.strays.contains(name.path);
+        let path = name.path.to_owned();
+        let text = format!("{} is not replicated, because {reason}", path.display());
+        let text = if is_stray { text } else { format!("{text}. Nothing can commit until then") };
+        if !belongs_to_volume {
+            self.replica.notices.set(Topic::Skipped, &path, text.clone());
+        }
+        let skipped = Skipped { path, refusal: (!is_stray).then_some(text) };
+        self.watched.skipped.insert((name.folder, name.name.to_owned()), skipped);
     }
 
     fn examine_name(
@@ -195,6 +215,10 @@ impl Batch<'_> {
         if kind == Kind::Folder {
             return self.examine_folder(name, suspicion, was_skipped);
         }
+        // Even the cluster's own link may lead elsewhere after a move, or with other options.
+        if kind == Kind::Link && !self.replica.is_database(name.path) {
+            self.check_target(name)?;
+        }
         if let Some(id) = self.unchanged_entry(name, &stat, suspicion) {
             self.update_metadata(id, stat);
             return Ok(());
@@ -203,12 +227,9 @@ impl Batch<'_> {
             self.leave_to_node(name);
             return Ok(());
         }
-        // A machine with a higher limit may have sent it.
         let limit = self.replica.selection.max_file_bytes;
-        let stored = self.replica.tree.child(name.folder, name.name).map_or(0, |entry| entry.size);
-        if kind == Kind::File && stat.size > limit && stored <= limit {
-            // The other machines may have its beginning, which would look like the whole file.
-            self.note_empty(name);
+        // A machine with a higher limit may have sent it.
+        if kind == Kind::File && stat.size > limit && self.stored_size(name, &stat) <= limit {
             return Err(Obstacle::Skipped(format!(
                 "it has more than {limit} bytes. Raise --max-file-bytes, or --exclude it"
             )));
@@ -218,6 +239,28 @@ impl Batch<'_> {
             self.events.stop_ignoring_all();
         }
         self.examine_content(name, kind)
+    }
+
+    /// The size of the cluster's version of the file `stat`, or of the one that it has replaced.
+    fn stored_size(&self, name: Name, stat: &Stat) -> u64 {
+        let tree = &self.replica.tree;
+        let own = self.identify(name, stat).and_then(|id| tree.get(id));
+        own.or_else(|| tree.child(name.folder, name.name)).map_or(0, |entry| entry.size)
+    }
+
+    /// Only a link is replicated, and not what the application writes through it.
+    fn check_target(&self, name: Name) -> Result<(), Obstacle> {
+        let target = name.parent.target_of(name.name)?.ok_or(Obstacle::Replaced)?;
+        let uncovered = self.replica.selection.uncovered_target(name.path, &target);
+        let Some(real) = uncovered.filter(|real| !self.replica.is_named_database(real)) else {
+            return Ok(());
+        };
+        let folder = real.parent().filter(|_| real.is_file()).unwrap_or(&real).display();
+        let real = real.display();
+        Err(Obstacle::Skipped(format!(
+            "it is a link to {real}, which is outside the folders. Add --files {folder} to replicate \
+             that, or --exclude {real} to replicate only the link"
+        )))
     }
 
     /// The entry at `name`, if it has the content of the file `stat`.

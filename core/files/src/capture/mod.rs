@@ -103,10 +103,11 @@ impl<'a> Capture<'a> {
     /// Watches the folders, and commits all that differs from the database. The application may
     /// start afterwards.
     pub(crate) fn start(&mut self) -> Result<()> {
-        let started = self.step(Duration::ZERO);
+        let first = || Work { is_first: true, ..Work::default() };
+        let started = self.step(first(), Duration::ZERO);
         if started.as_ref().is_err_and(|error| error.code() == ErrorCode::SQLITE_FULL) {
             self.make_room()?;
-            return self.step(Duration::ZERO);
+            return self.step(first(), Duration::ZERO);
         }
         started
     }
@@ -115,7 +116,7 @@ impl<'a> Capture<'a> {
     pub(crate) fn run(&mut self) -> Error {
         let mut failing_since = None;
         loop {
-            let stepped = self.step(CHECK_INTERVAL);
+            let stepped = self.step(Work::default(), CHECK_INTERVAL);
             if let Err(end) = self.events.check_running() {
                 return end;
             }
@@ -146,9 +147,8 @@ impl<'a> Capture<'a> {
         }
     }
 
-    /// Waits up to `timeout` for changes, and replicates them.
-    fn step(&mut self, timeout: Duration) -> Result<()> {
-        let mut work = Work::default();
+    /// Waits up to `timeout` for changes, adds them to `work`, and replicates them.
+    fn step(&mut self, mut work: Work, timeout: Duration) -> Result<()> {
         let mut session = match self.session.take() {
             Some(session) => {
                 let wants_checkpoint = self.stored_bytes >= BYTES_PER_CHECKPOINT;
@@ -181,7 +181,9 @@ impl<'a> Capture<'a> {
         let batch = Batch::new(self.replica, database, watched, self.events, &self.roots);
         let begun = stat::now();
         let summary = batch.run(work).inspect_err(|_| self.replica.unload())?;
-        self.events.finish();
+        let refusal = watched.refusal();
+        let is_refusing = refusal.is_some();
+        self.events.finish(refusal);
         self.pause = summary.pause;
         self.deletions.add(&summary.deleted, begun, self.mount.places());
         self.deleted_bytes += summary.deleted.bytes;
@@ -194,8 +196,9 @@ impl<'a> Capture<'a> {
             watched.costs.expire(&self.replica.notices);
             self.replica.report_kept();
             let is_busy = self.deleted_bytes >= DELETED_BYTES_PER_CHECK;
-            let has_more =
-                trash::purge(database, if is_busy { Pressure::Churn } else { Pressure::None })?;
+            let pressure = if is_busy { Pressure::Churn } else { Pressure::None };
+            // The trash may have the last copy of what a skipped name has replaced.
+            let has_more = !is_refusing && trash::purge(database, pressure)?;
             if is_busy && !has_more {
                 self.deleted_bytes = 0;
             }

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::path::PathBuf;
 
+use quorumlite_base::error::{Error, ErrorCode};
+
 use super::costs::Costs;
 use crate::events::Watch;
 use crate::stat::Stat;
@@ -19,8 +21,8 @@ pub(super) struct Watched {
     watches: HashMap<Id, Watch>,
     folders: HashMap<Watch, Id>,
 
-    /// The names that are not replicated, with the paths that their notices have.
-    pub(super) skipped: BTreeMap<Slot, PathBuf>,
+    /// The names that are not replicated.
+    pub(super) skipped: BTreeMap<Slot, Skipped>,
     /// The names that the last batch has left to the next.
     pub(super) postponed: Vec<Slot>,
     /// The names that have got a file last.
@@ -30,7 +32,20 @@ pub(super) struct Watched {
     databases: HashSet<(u64, u64, i64)>,
 }
 
+pub(super) struct Skipped {
+    /// The path that its notice has.
+    pub(super) path: PathBuf,
+    /// The text of that notice, unless no commit can depend on the name.
+    pub(super) refusal: Option<String>,
+}
+
 impl Watched {
+    /// Why nothing may be acknowledged, if a skipped file is the reason.
+    pub(super) fn refusal(&self) -> Option<Error> {
+        let text = self.skipped.values().find_map(|skipped| skipped.refusal.as_deref())?;
+        Some(Error::new(ErrorCode::ConfigFiles, text))
+    }
+
     pub(super) fn stat(&self, id: Id) -> Option<&Stat> {
         self.stats.get(&id)
     }

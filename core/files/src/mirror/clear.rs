@@ -34,8 +34,9 @@ impl Mirror<'_> {
     ) -> Result<()> {
         let has_entries = folder.is_some_and(|id| self.replica.tree.children(id).next().is_some());
         let names = match directory.list() {
-            // The active machine skips what it cannot read, such as `lost+found`.
+            // Moving it would need a permission too.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied && !has_entries => {
+                self.replica.strays.insert(directory.path.clone());
                 return Ok(());
             }
             listed => listed.map_err(cannot("read", &directory.path))?,
@@ -100,7 +101,11 @@ impl Mirror<'_> {
     ) -> Result<bool> {
         let Found { parent, name, stat } = found;
         let opened = parent.folder(name).map_err(cannot("open", &parent.path))?;
-        let Some(directory) = opened.filter(|_| depth < MAX_DEPTH) else { return Ok(false) };
+        let Some(directory) = opened else { return Ok(false) };
+        if depth >= MAX_DEPTH {
+            self.replica.strays.insert(directory.path);
+            return Ok(false);
+        }
         let id = wanted.filter(|entry| entry.kind == Kind::Folder).map(|entry| entry.id);
         // A folder that its owner has made unreadable was never replicated, and stays as it is.
         let is_readable = stat.mode & 0o500 == 0o500;
@@ -144,22 +149,14 @@ impl Mirror<'_> {
             self.database_files += 1;
             return Ok(true);
         }
-        // The application may have written a file that is too large or unreadable on this machine.
+        // A file that is too large or unreadable would keep the application from starting here.
         let is_too_large =
             kind == Kind::File && found.stat.size > self.replica.selection.max_file_bytes;
         if is_too_large && wanted.is_none() && known.is_none() {
-            return Ok(false);
+            return self.set_aside(found).map(|()| false);
         }
         let digest = known.map_or_else(|| read_digest(found, kind), |known| Ok(Some(known)))?;
-        let Some(digest) = digest else {
-            let looks_equal = |entry: &Entry| {
-                (entry.size, entry.modified) == (found.stat.size, found.stat.modified)
-            };
-            if wanted.is_none_or(looks_equal) {
-                return Ok(true);
-            }
-            return self.set_aside(found).map(|()| false);
-        };
+        let Some(digest) = digest else { return self.set_aside(found).map(|()| false) };
 
         let is_equal = is_wanted(Some(digest)).is_some();
         if !is_equal && !self.replica.index.is_replicated(&found.stat, digest) {

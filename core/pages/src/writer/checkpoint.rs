@@ -1,6 +1,6 @@
 //! Makes commits durable, and moves them from the WAL into the database file.
 
-use super::{Writer, free_mark};
+use super::{Writer, WrittenThrough, free_mark};
 use crate::checksum_file::Stamp;
 use crate::error::{Error, Result};
 use crate::file::Lock;
@@ -66,18 +66,27 @@ impl Writer {
         if limit <= backfilled || limit < min_frames {
             return Ok(false);
         }
-        // The readers of mark 0 use the database file alone, so it must not change under them.
+        let has_copied =
+            self.without_readers_of_file(|writer| writer.backfill(backfilled, limit))?;
+        Ok(has_copied && limit == self.state.frames)
+    }
+
+    /// Runs `change` unless somebody has read mark 0, and returns whether it did. Those readers use
+    /// the database file alone, so it must not change under them.
+    pub(super) fn without_readers_of_file(
+        &mut self,
+        change: impl FnOnce(&mut Writer) -> Result<()>,
+    ) -> Result<bool> {
         if !self.files.index.try_lock_marks(0..1, Lock::Exclusive)? {
             return Ok(false);
         }
-        let copied = self.backfill(backfilled, limit);
+        let changed = change(self);
         self.files.index.unlock_marks(0..1)?;
-        copied?;
-        Ok(limit == self.state.frames)
+        changed.map(|()| true)
     }
 
     /// The last frame that every snapshot includes. Earlier read marks that nobody holds are reset.
-    fn last_frame_of_all_snapshots(&self) -> Result<u32> {
+    pub(super) fn last_frame_of_all_snapshots(&self) -> Result<u32> {
         let index = &self.files.index;
         let mut limit = self.state.frames;
         for mark in 1..MARKS {
@@ -132,7 +141,7 @@ impl Writer {
         Ok(true)
     }
 
-    fn sync_wal(&mut self) -> Result<()> {
+    pub(super) fn sync_wal(&mut self) -> Result<()> {
         self.check_not_failed()?;
         if self.is_sealed() {
             self.check_paths()?;
@@ -187,40 +196,44 @@ impl Writer {
         Ok(())
     }
 
-    /// Copies the pages whose last frame is after `backfilled` and up to `limit`. A page with a
-    /// later frame can wait: each snapshot that lacks that frame began earlier, and finds the page
-    /// in the WAL.
-    fn backfill(&mut self, backfilled: u32, limit: u32) -> Result<()> {
-        self.files.index.set_backfill_attempted(limit);
+    /// Merges the frames after `backfilled` and up to `limit`.
+    pub(super) fn backfill(&mut self, backfilled: u32, limit: u32) -> Result<()> {
         // After a power cut, the WAL must be able to repeat whatever reaches the database file.
         self.sync_wal()?;
+        self.copy_frames(backfilled, limit)?;
+        // Only a complete checkpoint lets the WAL start again, so only that needs to be durable.
+        if limit == self.state.frames {
+            self.guard_sync(|writer| writer.files.database.sync())?;
+            self.sync_checksums()?;
+        }
+        self.files.index.set_backfilled(limit);
+        Ok(())
+    }
+
+    /// Copies the pages whose last frame is after `copied` and up to `limit`. A page with a later
+    /// frame can wait: each snapshot that lacks that frame began earlier, and finds the page in the
+    /// WAL.
+    pub(super) fn copy_frames(&mut self, copied: u32, limit: u32) -> Result<()> {
+        self.files.index.set_backfill_attempted(limit);
         self.stamp = None;
         let shape = self.state.shape;
         let files = &self.files;
         let mut page = self.state.shape.zeros();
         self.stamp_as_changing()?;
         for (&number, frame) in self.frames.range(..=shape.page_count) {
-            if (backfilled + 1..=limit).contains(frame) {
+            if (copied + 1..=limit).contains(frame) {
                 self.read_verified(number, &mut page)?;
                 files.database.write(u64::from(number - 1) * u64::from(shape.page_size), &page)?;
                 files.checksums.set_checksums(number, &[self.checksums[number as usize - 1]])?;
             }
         }
-        let is_complete = limit == self.state.frames;
-        if is_complete {
+        if limit == self.state.frames {
             files.database.set_len(shape.bytes())?;
             files.checksums.truncate(shape.page_count)?;
         }
         let stamp = Stamp::renew(&files.database)?;
         self.stamp = Some(stamp);
-        files.checksums.set_stamp(stamp)?;
-        // Only a complete checkpoint lets the WAL start again, so only that needs to be durable.
-        if is_complete {
-            self.guard_sync(|writer| writer.files.database.sync())?;
-            self.sync_checksums()?;
-        }
-        self.files.index.set_backfilled(limit);
-        Ok(())
+        files.checksums.set_stamp(stamp)
     }
 
     /// Call this before writing to the database file.
@@ -270,6 +283,7 @@ impl Writer {
         self.change = header.change();
         self.has_wal_header = false;
         self.frames.clear();
+        self.written_through = WrittenThrough::default();
         self.has_damaged_wal = false;
         Ok(())
     }

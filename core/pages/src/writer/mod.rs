@@ -5,6 +5,7 @@ mod detach;
 mod new_file;
 mod recovery;
 mod transaction;
+mod write_through;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,6 +14,7 @@ use quorumlite_base::host::folder::{FileId, TrackedPath};
 
 pub(crate) use self::new_file::NewFile;
 pub use self::transaction::Transaction;
+use self::write_through::WrittenThrough;
 use crate::checksum_file::Stamp;
 use crate::error::{Error, Result};
 use crate::file::at;
@@ -60,6 +62,7 @@ pub struct Writer {
     sealed: Option<Position>,
     /// The position at this writer's last sync of the WAL.
     synced: Option<Position>,
+    written_through: WrittenThrough,
 }
 
 impl Writer {

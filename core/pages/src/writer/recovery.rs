@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use quorumlite_base::host::folder::{FileId, TrackedPath};
 
-use super::{Writer, free_mark};
+use super::{Writer, WrittenThrough, free_mark};
 use crate::checksum_file::Stamp;
 use crate::error::{Error, Result};
 use crate::file::{File, Lock, at};
@@ -142,6 +142,7 @@ impl Writer {
             has_failed_sync: false,
             sealed: None,
             synced: None,
+            written_through: WrittenThrough::default(),
         };
         if FileId::at(&paths.database).map_err(at(&paths.database))? != writer.file_id()? {
             // Another file has taken the path since this one was opened.

@@ -167,9 +167,32 @@ impl Connection {
         }
     }
 
+    /// Ends the transaction, and has the node give the database file the commits that have come
+    /// meanwhile. Those are its own, or ones that its snapshot has kept out of that file.
+    pub(crate) fn end_read_and_write_through(&mut self) {
+        let is_outdated = self.snapshot.is_outdated();
+        self.end_read();
+        if is_outdated {
+            self.write_through();
+        }
+    }
+
+    /// The same for a transaction that goes on reading, if it has just committed.
+    pub(crate) fn write_through_own_commit(&mut self) {
+        let has_committed = self.version != self.snapshot.state.version;
+        if has_committed && self.snapshot.renew(self.version).unwrap_or(false) {
+            self.write_through();
+        }
+    }
+
+    /// After a failure, the commits are still in the WAL and in the log.
+    fn write_through(&mut self) {
+        _ = self.call(Call::WriteThrough(Empty {}));
+    }
+
     /// With a rollback journal, a backup command may take the write lock and copy the file, as
     /// Trac's `hotcopy` does. Such a command is a new process, so the first lock of each process
-    /// completes the real file.
+    /// completes the real file, which may lack the commits of other machines.
     pub(crate) fn checkpoint_at_first_lock(&mut self) {
         if self.mount.is_first_lock(&self.name) {
             _ = self.call(Call::Checkpoint(false));

@@ -33,11 +33,19 @@ impl DatabaseFile {
 
     pub(crate) fn unlock(&mut self, level: c_int) {
         self.level = self.level.min(level);
-        if self.wal.is_none() {
-            self.end_write();
-            if level == ffi::SQLITE_LOCK_NONE {
-                self.end_read();
+        if self.wal.is_some() {
+            return;
+        }
+        self.end_write();
+        // The application knows of no WAL, so it may copy the database file alone from now on.
+        let writes_through = self.may_be_copied && self.has_snapshot();
+        if level == ffi::SQLITE_LOCK_NONE {
+            if writes_through {
+                self.connection.end_read_and_write_through();
             }
+            self.end_read();
+        } else if writes_through {
+            self.connection.write_through_own_commit();
         }
     }
 

@@ -51,6 +51,8 @@ pub(crate) struct DatabaseFile {
     /// The folder for large transactions.
     dir: PathBuf,
     is_immutable: bool,
+    /// The application treats it as a file of its own.
+    pub(crate) may_be_copied: bool,
     header: OwnFields,
 
     read_phase: ReadPhase,
@@ -100,6 +102,7 @@ impl DatabaseFile {
             dirty: DirtyPages::new(Spool::new(dir.clone())),
             dir,
             is_immutable,
+            may_be_copied: false,
             header: OwnFields { shows_wal: true, change_counter: 0 },
             read_phase: ReadPhase::Idle,
             prediction: Prediction::default(),

@@ -102,6 +102,25 @@ impl Wals {
         let checkpoint = if truncates { Writer::truncate_wal } else { Writer::checkpoint };
         self.replicas.on_writer(&database, &mut file, |writer| retry(writer, checkpoint))
     }
+
+    /// Gives the database file of `name` every commit, unless a snapshot prevents that. This waits
+    /// for no reader, because it follows each commit of some applications.
+    ///
+    /// # Errors
+    /// Those of [`Writer::write_through`].
+    pub fn write_through(&self, name: &str) -> Result<()> {
+        let database = self.catalog.database(name);
+        let mut file = database.file.lock();
+        // Nothing is written into what another program has left.
+        self.replicas.notice_changes_if_open(&database, &mut file);
+        if file.is_evicted && !file.is_lent {
+            self.replicas.update(&database, &mut file)?;
+        }
+        if file.writer.is_none() || database.has_problem() {
+            return Ok(());
+        }
+        self.replicas.on_writer(&database, &mut file, Writer::write_through)
+    }
 }
 
 /// Repeats `attempt` until it returns true, for at most [`CHECKPOINT_WAIT`] after the first.
