@@ -17,7 +17,7 @@ use crate::client::{Client, should_retry};
 use crate::errors::report;
 use crate::methods::guard;
 use crate::mount::Mount;
-use crate::vfs::path_of;
+use crate::path_bytes::path_of;
 
 /// Has one folder on each line.
 const VARIABLE: &str = "QUORUMLITE_VFS_FOLDERS";

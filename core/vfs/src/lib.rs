@@ -38,6 +38,7 @@ mod methods;
 mod mount;
 mod native;
 mod opened_files;
+mod path_bytes;
 mod plain_files;
 mod prediction;
 mod private_wal;

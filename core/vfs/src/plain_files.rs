@@ -15,7 +15,7 @@ use crate::errors::SQLITE_IOERR_COMMIT_UNKNOWN;
 use crate::folders::ReplicatedFolders;
 use crate::methods::guard;
 use crate::mount::Mount;
-use crate::vfs::path_of;
+use crate::path_bytes::path_of;
 
 /// Follows the next VFS's data in a `sqlite3_file`, whose `pMethods` points here.
 #[repr(C)]

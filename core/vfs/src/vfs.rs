@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::ptr::{null, null_mut};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
@@ -26,6 +26,7 @@ use crate::database_file::{DatabaseFile, Status};
 use crate::errors::{denied, report};
 use crate::methods::{DEFERRED_SLEEP, Extend, File, Handle, Sqlite, guard};
 use crate::mount::Mount;
+pub(crate) use crate::path_bytes::path_of;
 use crate::plain_files;
 use crate::spool::Spool;
 
@@ -244,15 +245,6 @@ unsafe fn find(name: *const c_char, suffix: &str) -> Option<(Arc<Mount>, String)
     // SAFETY: see above.
     let path = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) })?.to_bytes();
     Mount::find(path_of(path.strip_suffix(suffix.as_bytes())?)?)
-}
-
-/// SQLite's paths are any bytes on Unix, and UTF-8 elsewhere.
-pub(crate) fn path_of(bytes: &[u8]) -> Option<&Path> {
-    #[cfg(unix)]
-    let path = Some(<std::ffi::OsStr as std::os::unix::ffi::OsStrExt>::from_bytes(bytes));
-    #[cfg(not(unix))]
-    let path = str::from_utf8(bytes).ok();
-    path.map(Path::new)
 }
 
 /// Whether `name` is the WAL or the journal of a replicated database. SQLite's own are private, and
