@@ -1,4 +1,4 @@
-"""`run --files`: a sync, and a commit to another SQLite file, wait for the files as a commit does."""
+"""`run --files`: syncs, and commits to other SQLite files, wait until the files are replicated."""
 
 import os
 import signal
@@ -87,8 +87,8 @@ def test_a_sync_fails_if_its_file_is_not_replicated(single: Member) -> None:
     with pytest.raises(RemoteError, match="Input/output error"):
         single.run("file.write(bytes(100_001)); os.fsync(file)")
     assert "Raise --max-file-bytes" in single.until_line("error: ")
+    single.run("db = connect('second.db'); db.execute('PRAGMA synchronous = OFF')")
     with pytest.raises(RemoteError, match="disk I/O error"):
-        single.run("db = open_in('OFF', 'second.db'); db.execute('PRAGMA synchronous = OFF')")
         single.run("insert(db, [2])")
     single.run("os.fsync(open('data/excluded.log', 'w'))")
     single.run("file.truncate(1); os.fsync(file)")
