@@ -225,6 +225,31 @@ async fn a_foreign_service_at_the_join_address_is_reported_in_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_weak_secret_is_refused_but_may_be_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::new(dir.path().join("n1")).listen(free_address());
+    let weak = [
+        "x",
+        "None",
+        "correct horse",
+        "fifteen bytes..",
+        "x                   ",
+        "the same long random text",
+        "'The same long random text'\n",
+        "a long random string",
+        "$(openssl rand -hex 32)",
+    ];
+    for secret in weak {
+        let e = Node::open(config.clone().secret(secret)).await.unwrap_err();
+        assert_eq!(e.code().as_str(), "CONFIG_INVALID", "{e}");
+        assert!(e.message().contains("openssl rand -hex 32"), "{e}");
+    }
+    assert!(!config.dir().exists());
+    let node = Node::open(config.secret("sixteen bytes...").accepted_secrets(weak)).await.unwrap();
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn plain_tcp_beyond_loopback_requires_opt_in() {
     let dir = tempfile::tempdir().unwrap();
     let address = free_address();

@@ -1,6 +1,10 @@
 //! Checks the options of a [`Config`], and hashes them for comparison with those of other
 //! processes.
 
+mod weak_secrets;
+
+use std::collections::BTreeSet;
+
 use quorumlite_base::address::{split_address, validate_node_id};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
@@ -11,6 +15,7 @@ use quorumlite_transport::local_network::is_local_network;
 use quorumlite_transport::srv::is_service;
 use quorumlite_transport::{Security, Token};
 use sha2::{Digest, Sha256};
+use weak_secrets::check_secret;
 
 use super::Config;
 use crate::webhook;
@@ -111,13 +116,12 @@ impl Config {
             )));
         }
         match &security {
-            Security::Secret(s, accepted)
-                if s.is_empty() || accepted.iter().any(String::is_empty) =>
-            {
+            Security::Secret(_, accepted) if accepted.iter().any(String::is_empty) => {
                 return Err(Error::invalid(
-                    "the secret is empty; use the same long random string on every node",
+                    "one of accepted_secrets is empty; remove it, or pass a long random string",
                 ));
             }
+            Security::Secret(secret, _) => check_secret(secret)?,
             Security::Plain | Security::Certificates { .. } | Security::Token(_)
                 if !self.accepted_secrets.0.is_empty() =>
             {
@@ -216,8 +220,8 @@ impl Config {
         if local_network && security == Security::Plain {
             return Err(Error::invalid(
                 "discovery on the local network requires authentication, because any host can \
-                 respond: add secret=\"a long random string\" (the same on every node) or ca, \
-                 cert and key",
+                 respond: add secret= with the output of `openssl rand -hex 32` (the same on \
+                 every node), or ca, cert and key",
             ));
         }
         let host = split_address(listen).map(|(host, _)| host).unwrap_or_default();
@@ -231,8 +235,9 @@ impl Config {
         if security == Security::Plain && !self.insecure && !is_loopback(host) {
             return Err(Error::invalid(format!(
                 "listen={listen:?} is reachable from other machines without authentication or \
-                     encryption; add secret=\"a long random string\" (the same on every node) or \
-                     ca, cert and key, or set insecure=True if the network itself is trusted"
+                     encryption; add secret= with the output of `openssl rand -hex 32` (the same \
+                     on every node) or ca, cert and key, or set insecure=True if the network \
+                     itself is trusted"
             )));
         }
         Ok(())
@@ -335,8 +340,8 @@ impl Config {
             ("http_origins", digest(&http.origins)),
             ("http_hosts", digest(&http.hosts)),
             ("http_stored_values", digest(&http.stored_values)),
-            ("join", digest(&self.join)),
-            ("peers", digest(&self.peers)),
+            ("join", digest(&sorted(&self.join))),
+            ("peers", digest(&sorted(&self.peers))),
             ("failure_timeout", digest(&self.failure_timeout)),
             ("bootstrap_expect", digest(&self.bootstrap_expect)),
             ("avoid_leadership", digest(&self.avoid_leadership)),
@@ -388,7 +393,11 @@ pub(crate) fn shared_name(name: &str) -> Error {
     ))
 }
 
-fn digest(value: &dyn std::fmt::Debug) -> Vec<u8> {
+fn sorted(addresses: &[String]) -> Vec<&String> {
+    BTreeSet::from_iter(addresses).into_iter().collect()
+}
+
+pub(super) fn digest(value: &dyn std::fmt::Debug) -> Vec<u8> {
     Sha256::digest(format!("{value:?}")).to_vec()
 }
 
