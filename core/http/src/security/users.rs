@@ -1,10 +1,12 @@
 //! The users file, in rqlite's format. An entry may also list the `databases` to which it is
 //! limited.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use quorumlite::pages::names;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::password::Password;
@@ -14,6 +16,17 @@ pub struct User {
     pub name: String,
     pub password: Arc<Password>,
     access: Access,
+}
+
+/// The keys that an entry may have, each once. Ignoring another could lift a limit.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[expect(dead_code, reason = "serde's errors about values could quote a password")]
+struct Keys {
+    username: Option<IgnoredAny>,
+    password: Option<IgnoredAny>,
+    perms: Option<IgnoredAny>,
+    databases: Option<IgnoredAny>,
 }
 
 /// What one entry of the file allows.
@@ -45,14 +58,24 @@ impl Users {
     /// Parses the file. Unchanged passwords are shared with `previous`, so they stay verified.
     /// Error messages are logged, and must not quote a password.
     pub fn parse(json: &[u8], previous: Option<&Users>) -> Result<Users, String> {
-        let json: Value = serde_json::from_slice(json).map_err(|e| format!("invalid JSON: {e}"))?;
+        let list: Value = serde_json::from_slice(json).map_err(|e| format!("invalid JSON: {e}"))?;
+        let entries = list.as_array().filter(|entries| entries.iter().all(Value::is_object));
+        let entries = entries.ok_or("the file must contain a list of users")?;
+        serde_json::from_slice::<Vec<Keys>>(json).map_err(|e| e.to_string())?;
         let mut users = Users::default();
-        for entry in json.as_array().ok_or("the file must contain a list of users")? {
+        let mut names = HashSet::new();
+        for entry in entries {
             let name = entry["username"].as_str().ok_or("a user has no \"username\"")?;
             let invalid = |problem: &str| format!("user {name:?} {problem}");
+            if !names.insert(name) {
+                return Err(invalid("is listed twice"));
+            }
             let permissions = parse_permissions(&entry["perms"])
                 .ok_or_else(|| invalid("needs a list of names as \"perms\""))?;
-            let databases = serde_json::from_value(entry["databases"].clone())
+            let databases = entry
+                .get("databases")
+                .map(Vec::deserialize)
+                .transpose()
                 .map_err(|_| invalid("needs a list of names as \"databases\""))?;
             let access = Access { permissions, databases };
             if name == "*" {

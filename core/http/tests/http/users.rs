@@ -60,6 +60,26 @@ async fn an_invalid_users_file_fails_open_without_quoting_a_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_users_file_whose_limit_would_be_ignored_is_refused() {
+    let entry = |rest: &str| format!(r#"{{"username": "ann", "password": "hunter2", {rest}}}"#);
+    let limited = r#""databases": ["ann"]"#;
+    for (entries, reason) in [
+        (entry(r#""database": ["ann"]"#), "unknown field `database`"),
+        (entry(r#""Databases": ["ann"]"#), "unknown field `Databases`"),
+        (r#"{"username": "*", "database": ["ann"]}"#.to_owned(), "unknown field `database`"),
+        (entry(r#""databases": null"#), "needs a list of names"),
+        (entry(&format!(r#"{limited}, "databases": ["*"]"#)), "duplicate field `databases`"),
+        ([entry(limited), entry(r#""perms": ["all"]"#)].join(","), "is listed twice"),
+    ] {
+        let users = format!("[{entries}]");
+        let error = Server::open(Some(&users), |config| config).await.err().expect(&users);
+        assert_eq!(error.code().as_str(), "CONFIG_INVALID");
+        assert!(error.message().contains(reason), "{error}");
+        assert!(!error.message().contains("hunter2"), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_changed_password_takes_effect_and_ends_open_streams() {
     let server = Server::with_users(&ann(&bcrypt::hash("old", 4).unwrap()), |config| config).await;
     let stream = server.request("GET", "/api/watch?q=SELECT+1").user("ann:old").stream().await;
