@@ -98,6 +98,15 @@ def test_a_peer_with_the_file_creates_the_cluster(tmp_path: Path) -> None:
         assert values(a) == values(b) == values(c) == ["x", "y"]
 
 
+def test_peers_that_all_lack_the_file_create_no_cluster(tmp_path: Path) -> None:
+    for opened in open_peers(tmp_path, [None, None, None]):
+        with pytest.raises(quorumlite.ConfigError, match="does not exist"):
+            opened.result()
+    a, b, c = (opened.result() for opened in open_peers(tmp_path, [None, None, "x"]))
+    with a, b, c:
+        assert values(a) == values(b) == values(c) == ["x"]
+
+
 @pytest.mark.slow
 def test_peers_with_different_files_create_no_cluster(tmp_path: Path) -> None:
     for opened in open_peers(tmp_path, [None, "x", "y"]):

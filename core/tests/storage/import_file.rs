@@ -195,9 +195,27 @@ async fn a_dump_is_imported_once_and_its_change_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_missing_file_starts_no_cluster_but_stops_no_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let from = file(dir.path(), "old.db", "", CONTENT);
+    let config = Config::new(dir.path().join("node"));
+    for _ in 0..2 {
+        let error = Node::open(config.clone().import_file(dir.path().join("od.db"))).await;
+        assert_eq!(error.unwrap_err().code().as_str(), "CONFIG_LOAD");
+    }
+    for _ in 0..2 {
+        let node = Node::open(config.clone().import_file(&from)).await.unwrap();
+        assert_eq!(count(&node, "SELECT n FROM v").await, 2);
+        node.close().await.unwrap();
+        _ = fs::remove_file(&from);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_appears_later_replaces_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config::new(dir.path().join("node")).import_file(dir.path().join("late.db"));
+    fs::write(dir.path().join("late.db"), "").unwrap();
     let node = Node::open(config.clone()).await.unwrap();
     node.execute("CREATE TABLE own AS SELECT 7 AS a", ()).await.unwrap();
     node.close().await.unwrap();

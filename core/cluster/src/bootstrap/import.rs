@@ -3,7 +3,7 @@
 //! Only the node that creates the cluster imports, and only into an empty directory.
 
 use quorumlite_archive::Keys;
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::role::Role;
 
 use super::initialize::{self, FOLDER};
@@ -16,21 +16,21 @@ use crate::replica::Replica;
 /// Blocks.
 ///
 /// # Errors
-/// `CONFIG_LOAD` if the file is unusable or changes meanwhile, which leaves the directory empty;
-/// disk errors.
+/// `CONFIG_LOAD` if the file is missing, is unusable or changes meanwhile, which leaves the
+/// directory empty; disk errors.
 pub(crate) fn import(directory: &DataDirectory, config: &Config) -> Result<()> {
     let Some(path) = &config.import_file else { return Ok(()) };
-    let has_identity = directory.identity()?.is_some();
+    let identity = directory.identity()?;
     // Startup reports this, and the data must not be mistaken for stray files.
-    let has_lost_identity = !has_identity && directory.path().join("state").exists();
+    let has_lost_identity = identity.is_none() && directory.path().join("state").exists();
     if has_lost_identity || !config.join.is_empty() || config.role == Role::Learner {
         return Ok(());
     }
     let Some(file) = &config.inspected else {
+        let has_cluster = identity.is_some_and(|identity| identity.cluster_id.is_some());
         // Among peers, another one may have the file.
-        if !has_identity && config.peers.is_empty() && !path.exists() {
-            let file = path.display();
-            tracing::warn!(%file, "import_file does not exist, so the database starts empty");
+        if !has_cluster && config.peers.is_empty() && lacks_import_file(config) {
+            return Err(missing_file(format!("import_file {} does not exist", path.display())));
         }
         return Ok(());
     };
@@ -44,6 +44,17 @@ pub(crate) fn import(directory: &DataDirectory, config: &Config) -> Result<()> {
     initialize::begin(directory, config, stored, None)?;
     tracing::info!(file = %path.display(), "the SQLite file was imported");
     Ok(())
+}
+
+/// Whether the option names a file that does not exist. An empty file is a valid start.
+pub(super) fn lacks_import_file(config: &Config) -> bool {
+    config.import_file.as_ref().is_some_and(|path| !path.exists())
+}
+
+/// The error for a new cluster whose file is missing, as `finding` says.
+pub(super) fn missing_file(finding: String) -> Error {
+    let message = format!("{finding}: correct the path, or omit the option to start empty");
+    Error::new(ErrorCode::ConfigLoad, message)
 }
 
 /// Fails unless the cluster, which this node has entered, imported the content of `file`.

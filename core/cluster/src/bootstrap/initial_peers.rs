@@ -11,7 +11,8 @@
 //! node in common.
 //!
 //! Nodes with a file to import take precedence. They append its hash to the digest that they
-//! report, so all peers choose the same node.
+//! report, so all peers choose the same node. One whose file does not exist appends a mark, so that
+//! no cluster starts empty in its place.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -25,6 +26,7 @@ use quorumlite_transport::Local;
 use sha2::{Digest, Sha256};
 
 use super::context::{Bootstrap, JoinOptions};
+use super::import::{lacks_import_file, missing_file};
 use crate::config::Config;
 use crate::peers::initial::InitialPeers;
 
@@ -34,14 +36,17 @@ const BACKOFF: Backoff = Backoff::new(MIN_PAUSE, Duration::from_millis(500));
 /// How long to wait for the remaining peers to join.
 const JOIN_WAIT: Duration = Duration::from_secs(5);
 
+/// Reported in place of the hash of an `import_file` that does not exist.
+const MISSING_FILE: &str = "?";
+
 /// The result of one round of handshakes.
 enum Discovery {
     /// There is a cluster already.
     Cluster,
     /// No peer has a cluster. `first` is true if this node must create it.
     Complete { first: bool },
-    /// The nodes with these IDs have different files to import.
-    DifferentFiles(String, String),
+    /// The peers do not have one file to import.
+    CannotImport(Error),
     /// The reason why some peer is not ready.
     Waiting(String),
 }
@@ -65,8 +70,9 @@ impl Bootstrap {
         let mut failures = 0;
         let warn_at = env::now() + JOIN_WAIT;
         let mut reported = String::new();
+        let lacks_file = lacks_import_file(config) && !config.has_initial_data();
+        let import_hash = wanted.import_hash.as_deref().or(lacks_file.then_some(MISSING_FILE));
         loop {
-            let import_hash = wanted.import_hash.as_deref();
             let missing = match self.discover(&peers, &mut promised, import_hash).await? {
                 Discovery::Cluster => {
                     // DNS may no longer list the member that has answered.
@@ -76,14 +82,10 @@ impl Bootstrap {
                     self.wait_for_all(peers.count, deadline).await;
                     return Ok(());
                 }
-                Discovery::DifferentFiles(one, other) => {
+                Discovery::CannotImport(error) => {
                     // Stay for another round, so that the other peers find the reason too.
                     env::sleep(BACKOFF.longest() * 2).await;
-                    let message = format!(
-                        "the peers {one:?} and {other:?} have different SQLite files to import: \
-                         keep the one that the cluster should start from, and move the others away"
-                    );
-                    return Err(Error::new(ErrorCode::ConfigLoad, message));
+                    return Err(error);
                 }
                 Discovery::Complete { first: true } if config.has_initial_data() => {
                     return Err(Error::new(
@@ -237,15 +239,30 @@ impl Bootstrap {
             };
             files.insert(&peer.node_id, hash);
         }
-        let mut importers = files.iter().filter(|(_, hash)| !hash.is_empty());
-        let (first, hash) = importers.next().or(files.first_key_value()).unwrap_or((&me, &""));
+        let mut importers = files.iter().filter(|(_, hash)| !["", MISSING_FILE].contains(hash));
+        let importer = importers.next();
+        let lacking = files.iter().find(|(_, hash)| **hash == MISSING_FILE);
+        if let (None, Some((node, _))) = (importer, lacking) {
+            let finding =
+                format!("the import_file of {node:?} does not exist, and no other peer has one");
+            return Ok(Discovery::CannotImport(missing_file(finding)));
+        }
+        let (first, hash) = importer.or(files.first_key_value()).unwrap_or((&me, &""));
         Ok(match importers.find(|(_, other)| *other != hash) {
-            Some((other, _)) => Discovery::DifferentFiles(first.to_string(), other.to_string()),
+            Some((other, _)) => Discovery::CannotImport(different_files(first, other)),
             None => Discovery::Complete {
                 first: *first == me || InjectedBug::DoubleBootstrap.is_active(),
             },
         })
     }
+}
+
+fn different_files(one: &str, other: &str) -> Error {
+    let message = format!(
+        "the peers {one:?} and {other:?} have different SQLite files to import: keep the one that \
+         the cluster should start from, and move the others away"
+    );
+    Error::new(ErrorCode::ConfigLoad, message)
 }
 
 fn only_itself() -> Error {
