@@ -8,7 +8,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::temporary_folder::Claim;
 use quorumlite_cluster::config::Config;
-use quorumlite_cluster::{ClusterCore, DataDirectory, Registry, Slot};
+use quorumlite_cluster::{ClusterCore, DataDirectory, Registry, Slot, check_import_file};
 
 use super::{Defaults, Handle, LocalNode};
 
@@ -32,6 +32,7 @@ impl LocalNode {
             Some(core) => {
                 core.consensus.system_database().check_files()?;
                 core.check_same(config)?;
+                check_import_file(config).await?;
                 core
             }
             None => {

@@ -3,11 +3,14 @@
 
 mod client;
 pub(crate) mod instance;
+mod options;
 mod start;
 mod takeover;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use instance::Instance;
 use quorumlite_base::boxed::boxed;
@@ -32,6 +35,10 @@ use crate::local::LocalNode;
 /// a moment to replace the text of the previous one.
 const MAX_REFUSALS: u32 = 20;
 
+/// How long opening waits for an owner with other options to exit, as it does during a restart.
+const HANDOVER_WAIT: Duration = Duration::from_secs(5);
+const HANDOVER_PAUSE: Duration = Duration::from_millis(100);
+
 impl Node {
     /// Opens a data directory as a standalone database or as a member of a cluster, and returns
     /// when the node is ready. The directory `:memory:` gives a standalone database in a temporary
@@ -41,6 +48,7 @@ impl Node {
     ///
     /// The first process that opens a directory owns the node. Later ones are its clients, with the
     /// same API, and one of them takes over when the owner exits (`docs/concepts/processes.md`).
+    /// A client may omit the node's options, and fails if it passes others than the owner's.
     /// Under `quorumlite run`, the directory of a managed file opens without any further option.
     ///
     /// ```
@@ -178,6 +186,8 @@ impl Opening {
         let mut refusals = 0;
         let began = env::now();
         let mut deadline = self.deadline;
+        // The other half is left for starting the node.
+        let handover_until = began + HANDOVER_WAIT.min(deadline.duration_since(began) / 2);
         loop {
             match &eligibility {
                 Eligibility::Eligible => match self.try_own().await {
@@ -200,6 +210,17 @@ impl Opening {
             let connect = dialer.connect(None, deadline);
             let connected = self.abandoned.run_until_cancelled(connect).await;
             if let Some(link) = connected.ok_or_else(Error::closed)?? {
+                if host.is_none()
+                    && let Err(error) = options::check_first_owner(config, link.owner()).await
+                {
+                    let may_pass = error.code() == ErrorCode::ConfigInUse && !config.client_only;
+                    if !may_pass || env::now() >= handover_until {
+                        return Err(error);
+                    }
+                    drop(link);
+                    env::sleep(HANDOVER_PAUSE).await;
+                    continue;
+                }
                 if link.is_other_user() && matches!(eligibility, Eligibility::Eligible) {
                     eligibility = Eligibility::Barred(other_user());
                 }

@@ -15,6 +15,7 @@ use quorumlite_cluster::{StoredIdentity, hex};
 use quorumlite_vfs::Mount;
 
 use super::instance::Instance;
+use super::options::{check_next_owner, would_lose_options};
 use super::start::start;
 use crate::api::http;
 use crate::ipc::client::{Attachment, Link};
@@ -27,7 +28,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long an error is retried if [`is_still_held`] applies.
 pub(super) const RELEASE_WAIT: Duration = Duration::from_millis(500);
-/// How long a client that omits the addresses of the node, or is a command of `quorumlite run`, leaves
+/// How long a client that lacks options of the node, or is a command of `quorumlite run`, leaves
 /// the lock to the others.
 const YIELD_TIME: Duration = Duration::from_millis(200);
 /// How long a client that could not start the node leaves the lock to the others.
@@ -91,6 +92,7 @@ impl Takeover {
         let is_secondary = omits_http
             || (ports.cluster != 0 && self.config.listen.is_none())
             || (previous.is_dial_out && !self.config.is_dial_out())
+            || would_lose_options(&self.config, previous)
             || Instance::of(self.config.dir()).is_some();
         let mut with_http = true;
         let earlier_attempts = self.mount.connection_attempts();
@@ -143,13 +145,28 @@ impl Takeover {
             }
             let connect = attachment.dialer.connect(Some(previous), env::now() + START_TIMEOUT);
             match attachment.stop.run_until_cancelled(connect).await.ok_or_else(Error::closed)? {
-                Ok(Some(link)) => return Ok(link),
+                Ok(Some(link)) => match self.check_options(link.owner()) {
+                    Ok(()) => return Ok(link),
+                    Err(error) => {
+                        drop(link);
+                        self.report(&error);
+                        attachment.stop.run_until_cancelled(env::sleep(SLOW_POLL_INTERVAL)).await;
+                    }
+                },
                 Ok(None) => {}
                 Err(error) => self.report(&error),
             }
             let is_recent = env::since(began) < START_TIMEOUT;
             let pause = env::sleep(if is_recent { POLL_INTERVAL } else { SLOW_POLL_INTERVAL });
             attachment.stop.run_until_cancelled(pause).await.ok_or_else(Error::closed)?;
+        }
+    }
+
+    /// A process with other options may have started the node first. Calls then wait for it to exit.
+    fn check_options(&self, owner: &Owner) -> Result<()> {
+        match self.eligibility {
+            Eligibility::Owner => Ok(()),
+            _ => check_next_owner(&self.config, owner),
         }
     }
 
@@ -192,7 +209,7 @@ impl Takeover {
 
 /// The options with which a process would run the node after `owner`: its own, and those of `owner`
 /// in place of the omitted ones. Those of the HTTP server are inherited only `with_http`.
-pub(super) fn inherit(config: &Config, owner: &Owner, with_http: bool) -> Config {
+fn inherit(config: &Config, owner: &Owner, with_http: bool) -> Config {
     let Some(mut options) = owner.node_options.clone() else { return config.clone() };
     // A node without its HTTP server is better than no node.
     if !with_http || !http::is_installed() {

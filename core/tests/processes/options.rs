@@ -1,8 +1,9 @@
 //! Options that come from a URL, or from the node that is already open.
 
 use std::path::Path;
+use std::time::Duration;
 
-use quorumlite::{Config, Consistency, Node, driver};
+use quorumlite::{Backups, Config, Consistency, Node, Restore, driver};
 
 use crate::common::{SECRET, eventually, free_address, integer};
 use crate::support::{Child, config};
@@ -105,4 +106,80 @@ async fn nothing_is_inherited_from_an_exclusive_owner() {
     script.execute("CREATE TABLE t(a)", ()).await.unwrap();
     assert_eq!(script.status().unwrap().address, None);
     script.close().await.unwrap();
+}
+
+/// Each of these asks a standalone node in `parent/data` for more, by the named option.
+fn demanding_configs(parent: &Path) -> Vec<(Config, &'static str)> {
+    let config = || config(&parent.join("data")).timeout(Duration::from_secs(2));
+    let peers = [(); 3].map(|()| free_address());
+    let store = parent.join("store").display().to_string();
+    vec![
+        (config().listen(&peers[0]).peers(peers), "peers"),
+        (config().backups(Backups::new(&store)), "backups"),
+        (config().max_database_bytes(1 << 20), "max_database_bytes"),
+        (config().read_leases(false), "read_leases"),
+    ]
+}
+
+async fn assert_refused(config: Config, option: &str) {
+    let error = Node::open(config).await.unwrap_err();
+    assert_eq!(error.code().as_str(), "CONFIG_IN_USE", "{error}");
+    assert!(error.message().contains(option), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_with_options_that_the_owner_lacks_is_refused() {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("data");
+    let _worker = Child::open(&dir);
+    let mut configs = demanding_configs(parent.path());
+    let restoring = config(&dir).timeout(Duration::from_secs(2)).restore(Restore::new("store"));
+    configs.push((restoring, "restore"));
+    for (config, option) in configs {
+        assert_refused(config, option).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_handle_with_options_that_the_first_lacks_is_refused() {
+    let parent = tempfile::tempdir().unwrap();
+    let first = Node::open(config(&parent.path().join("data"))).await.unwrap();
+    for (config, option) in demanding_configs(parent.path()) {
+        assert_refused(config, option).await;
+    }
+    first.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_may_name_other_members_only_of_the_cluster_that_its_node_is_in() {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("n1");
+    let [first, second] = [(); 2].map(|()| free_address());
+    let _worker = Child::open_with(&dir, &[("listen", &first)]);
+    let application = config(&dir).listen(&first).secret(SECRET).peers([&first, &second]);
+    assert_refused(application.clone().timeout(Duration::from_secs(2)), "peers").await;
+    let _other =
+        Child::open_with(&parent.path().join("n2"), &[("listen", &second), ("join", &first)]);
+    Node::open(application).await.unwrap().close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_does_not_use_a_later_owner_that_lacks_its_options() {
+    let dir = tempfile::tempdir().unwrap();
+    let address = free_address();
+    let member = config(dir.path()).listen(&address).secret(SECRET);
+    let owner = Child::open_with(dir.path(), &[("listen", &address)]);
+    let tool = member.client_only(true).timeout(Duration::from_secs(2));
+    let tool = Node::open(tool).await.unwrap();
+    owner.kill();
+    let standalone = Child::open(dir.path());
+    eventually("the refusal", || async {
+        let error = tool.execute("CREATE TABLE t(a)", ()).await.unwrap_err();
+        error.message().contains("different options").then_some(())
+    })
+    .await;
+    standalone.kill();
+    let _member = Child::open_with(dir.path(), &[("listen", &address)]);
+    eventually("a new link", || async { tool.query("SELECT 1", ()).await.ok() }).await;
+    tool.close().await.unwrap();
 }

@@ -85,14 +85,13 @@ async fn the_http_server_is_inherited_unless_its_port_is_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changed_options_apply_at_takeover() {
+async fn changed_options_apply_if_the_owner_exits_meanwhile() {
     let dir = tempfile::tempdir().unwrap();
     let address = free_address();
     let owner = Child::open(dir.path());
-    let node = Node::open(config(dir.path()).listen(&address)).await.unwrap();
-    assert_eq!(node.status().unwrap().address, None);
-    owner.close();
-    until_owner(&node).await;
+    let opening = tokio::spawn(Node::open(config(dir.path()).listen(&address)));
+    owner.kill();
+    let node = opening.await.unwrap().unwrap();
     assert_eq!(node.status().unwrap().address, Some(address));
     Node::open(config(dir.path())).await.expect("the old options work").close().await.unwrap();
     node.close().await.unwrap();
@@ -121,13 +120,13 @@ async fn opens_that_cannot_share_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_cannot_own_says_why_and_waits_for_another_owner() {
     let dir = tempfile::tempdir().unwrap();
-    let taken = std::net::TcpListener::bind(ANY_PORT).unwrap();
-    let address = taken.local_addr().unwrap().to_string();
+    let address = free_address();
     let config = config(dir.path()).timeout(Duration::from_secs(1));
-    let owner = Child::open(dir.path());
+    let owner = Child::open_with(dir.path(), &[("listen", &address)]);
     let tool = Node::open(config.clone().client_only(true)).await.unwrap();
-    let blocked = Node::open(config.listen(&address)).await.unwrap();
+    let blocked = Node::open(config).await.unwrap();
     owner.kill();
+    let _taken = std::net::TcpListener::bind(&address).unwrap();
     let (first, second) = tokio::join!(tool.query("SELECT 1", ()), blocked.query("SELECT 1", ()));
     for (error, reason) in [(first.unwrap_err(), "no node"), (second.unwrap_err(), &*address)] {
         assert!(error.code().as_str() == "TIMEOUT" && error.message().contains(reason), "{error}");
