@@ -8,7 +8,7 @@ pub use quorumlite_base::host::accounts;
 #[doc(hidden)]
 pub use quorumlite_base::{
     datetime::parse as parse_time,
-    env::{park_until, threads::start as spawn_thread},
+    env::{park_until, threads::start as spawn_thread, variables::check_spelling},
     host::{
         absolute,
         durable::sync_data,

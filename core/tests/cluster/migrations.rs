@@ -227,7 +227,8 @@ async fn a_rebuild_keeps_the_children_with_or_without_the_pragma() {
 async fn a_migration_that_relies_on_a_cascade_gets_it_or_is_refused() {
     let rebuild = REBUILD.join(";");
     let delete = "DELETE FROM parent WHERE id = 2";
-    let rename_first = "ALTER TABLE parent RENAME TO old; CREATE TABLE parent(id INTEGER PRIMARY KEY);
+    let rename_first =
+        "ALTER TABLE parent RENAME TO old; CREATE TABLE parent(id INTEGER PRIMARY KEY);
                         INSERT INTO parent SELECT * FROM old; DROP TABLE old";
     for (text, expected) in [
         (format!("{delete}; {rebuild}"), Ok(1)),

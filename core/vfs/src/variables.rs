@@ -18,8 +18,9 @@ pub struct Variables {
 
 impl Variables {
     /// # Errors
-    /// `Config` (`CONFIG_INVALID`) if a variable is malformed.
+    /// `Config` (`CONFIG_INVALID`) if a variable is malformed or misspelled.
     pub(crate) fn read() -> Result<Variables> {
+        env::variables::check_spelling(&["TIMEOUT", "CONSISTENCY"], &[])?;
         let levels = "a consistency level, such as linearizable";
         Ok(Variables {
             timeout: read("QUORUMLITE_TIMEOUT", "a positive number of seconds", parse_seconds)?,

@@ -19,6 +19,7 @@ pub mod local_socket;
 #[cfg_attr(windows, path = "windows/local_stream.rs")]
 mod local_stream;
 mod park;
+mod peer_user;
 pub mod random;
 pub mod runtime;
 pub mod simulation;
@@ -28,6 +29,7 @@ mod tasks;
 pub mod threads;
 #[cfg_attr(not(target_os = "linux"), path = "no_unlinked_socket.rs")]
 mod unlinked_socket;
+pub mod variables;
 
 pub use blocking::blocking;
 pub use eager::{Eager, run_woken};

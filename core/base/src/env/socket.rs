@@ -10,6 +10,8 @@ use socket2::{Domain, SockRef, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::peer_user;
+pub use super::peer_user::PeerUser;
 use super::simulation::{self, simulator};
 use crate::host::fork::{CloseOnFork, ForkGuard};
 
@@ -137,6 +139,17 @@ impl Stream {
         #[cfg(any(target_os = "linux", target_os = "android"))]
         let _ = SockRef::from(&*stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
         Stream::Tcp(stream)
+    }
+
+    /// Whose process has the other end. A simulation has only one user.
+    ///
+    /// # Errors
+    /// `Unsupported` if this system does not tell. Other errors may pass.
+    pub fn peer_user(&self) -> io::Result<PeerUser> {
+        match self {
+            Stream::Tcp(stream) => peer_user::of(stream),
+            Stream::Simulated(_) => Ok(PeerUser::Trusted),
+        }
     }
 
     /// Reads without consuming the bytes.

@@ -1,20 +1,15 @@
 //! The options of the node and of the application's connections, from the environment.
 
-use std::env;
 use std::path::Path;
 
 use clap::{Args, Command, FromArgMatches};
 use quorumlite::{Config, Consistency, Role};
 
 use crate::discovery::DiscoveryArgs;
-use crate::environment::with_variable;
+use crate::environment::{check_variables, with_variable};
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
 use crate::serve::DEFAULT_TIMEOUT;
-
-/// Variables that are no field of [`Variables`].
-const OTHERS: [&str; 8] =
-    ["DATABASES", "EXTENSION", "RUN", "VFS", "SECRET", "TOKEN", "BACKUP_KEY", "BACKUP_OLD_KEYS"];
 
 /// Each option NAME comes from `QUORUMLITE_NAME`.
 #[derive(Args)]
@@ -30,7 +25,7 @@ impl Variables {
     /// A usage error if a variable is malformed or misspelled.
     pub fn read() -> Result<Variables, Failure> {
         let command = Variables::augment_args(Command::new("quorumlite")).mut_args(with_variable);
-        check_spelling(&command)?;
+        check_variables()?;
         let matches = command.try_get_matches_from(["quorumlite"]);
         let mut variables = matches.and_then(|m| Variables::from_arg_matches(&m)).map_err(|e| {
             let text = e.to_string();
@@ -68,20 +63,4 @@ impl Variables {
             fence: None,
         }
     }
-}
-
-/// Refuses a variable that is one typing error away from an option. Other unknown names are
-/// allowed, because Kubernetes defines some for each service called `quorumlite`.
-fn check_spelling(command: &Command) -> Result<(), Failure> {
-    let arguments = command.get_arguments().map(|arg| arg.get_id().as_str().to_uppercase());
-    let known: Vec<_> = arguments.chain(OTHERS.map(String::from)).collect();
-    for name in env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
-        let Some(option) = name.strip_prefix("QUORUMLITE_") else { continue };
-        let distances = known.iter().map(|known| (strsim::osa_distance(known, option), known));
-        if let Some((1, meant)) = distances.min() {
-            let message = format!("{name} is not an option: did you mean QUORUMLITE_{meant}?");
-            return Err(Failure::usage(message));
-        }
-    }
-    Ok(())
 }

@@ -1,10 +1,13 @@
 //! [`Admission`]: decides which requests reach their handlers.
 
+use std::io;
+
 use axum::body::{Body, HttpBody};
 use axum::extract::{DefaultBodyLimit, FromRequestParts, Request};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use quorumlite::http::{PeerUser, Stream};
 use quorumlite::{Error, ErrorCode};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
@@ -30,6 +33,32 @@ pub struct Admission {
 }
 
 impl Admission {
+    /// Checks a new connection. A server without any credentials is only for its own user, unless
+    /// `allow_anonymous` is set. The error answers all of the connection's requests.
+    pub fn check_connection(&self, stream: &Stream) -> Result<(), ApiError> {
+        let options = &self.state.options;
+        let has_credentials = !matches!(self.auth, Auth::Open) || options.client_ca.is_some();
+        if has_credentials || options.allow_anonymous {
+            return Ok(());
+        }
+        let reason = match stream.peer_user() {
+            Ok(PeerUser::Trusted) => return Ok(()),
+            Ok(PeerUser::Other | PeerUser::Unknown) => "",
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                ", whom this system cannot identify"
+            }
+            Err(error) => {
+                let message = format!("cannot identify the user of this connection: {error}");
+                return Err(ApiError::unavailable(ErrorCode::HttpOverloaded, message));
+            }
+        };
+        let message = format!(
+            "this server has no users, so it admits only the operating system user who runs \
+             it{reason}: add http_users, or set http_allow_anonymous to let anyone read and write"
+        );
+        Err(ApiError::new(StatusCode::FORBIDDEN, ErrorCode::HttpForbidden, message))
+    }
+
     /// Checks `request`, and runs `handler`. No part of the body is buffered before the request is
     /// authorized.
     pub async fn admit(

@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use axum::http::Request;
+use axum::http::header::CONNECTION;
+use axum::response::IntoResponse;
 use bytes::Bytes;
 use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
@@ -27,6 +29,7 @@ use tokio_rustls::TlsAcceptor;
 use super::activity::Activity;
 use super::pipeline::Pipeline;
 use super::socket::{Socket, Transport};
+use crate::error::ApiError;
 use crate::flags::LongQuery;
 
 /// Limits the request line with the headers, and hyper's read and write buffers.
@@ -42,6 +45,7 @@ pub async fn serve(
     activity: Arc<Activity>,
 ) {
     let shutdown = &pipeline.admission.state.shutdown;
+    let refusal = pipeline.admission.check_connection(&stream).err();
     let transport: Box<dyn Transport> = match tls.map(TlsAcceptor::from) {
         None => Box::new(stream),
         Some(tls) => match shutdown.run_until_cancelled(Box::pin(tls.accept(stream))).await {
@@ -56,7 +60,7 @@ pub async fn serve(
     let mut socket = Socket { transport, activity, unread: Bytes::new(), uri_too_long: false };
     let mut long_query = None;
     loop {
-        socket = serve_requests(socket, pipeline.clone(), long_query).await;
+        socket = serve_requests(socket, pipeline.clone(), long_query, refusal.clone()).await;
         if !std::mem::take(&mut socket.uri_too_long) {
             break;
         }
@@ -75,11 +79,12 @@ pub async fn serve(
 }
 
 /// Runs hyper until it stops, and returns the socket with the input that hyper has not consumed.
-/// `long_query` belongs to the first request.
+/// `long_query` belongs to the first request. A `refusal` answers that, and ends the connection.
 async fn serve_requests(
     socket: Socket,
     pipeline: Arc<Pipeline>,
     long_query: Option<LongQuery>,
+    refusal: Option<ApiError>,
 ) -> Socket {
     // Polling the server's own token would take a lock that all connections share.
     let shutdown = pipeline.admission.state.shutdown.child_token();
@@ -92,8 +97,12 @@ async fn serve_requests(
         }
         let pipeline = pipeline.clone();
         let activity = activity.clone();
+        let refusal = refusal.clone();
         async move {
-            let response = pipeline.respond(request.map(Body::new), activity.clone()).await;
+            let response = match refusal {
+                Some(refusal) => ([(CONNECTION, "close")], refusal).into_response(),
+                None => pipeline.respond(request.map(Body::new), activity.clone()).await,
+            };
             Ok::<_, Infallible>(response.map(|body| ResponseBody { body, activity }))
         }
     });

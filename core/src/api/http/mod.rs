@@ -16,7 +16,7 @@ use std::time::Duration;
 
 pub(crate) use bound::BoundServer;
 use quorumlite_base::boxed::Boxed;
-pub use quorumlite_base::env::socket::{Listener, Stream};
+pub use quorumlite_base::env::socket::{Listener, PeerUser, Stream};
 use quorumlite_base::error::Result;
 pub use quorumlite_cluster::config::http_options::HttpOptions;
 pub use tokio_util::sync::CancellationToken;

@@ -6,7 +6,7 @@ use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
 use std::path::Path;
 use std::ptr::null_mut;
 
-use windows_sys::Win32::Foundation::LocalFree;
+use windows_sys::Win32::Foundation::{HANDLE, LocalFree};
 use windows_sys::Win32::Security::Authorization::{
     ConvertSidToStringSidW, ConvertStringSecurityDescriptorToSecurityDescriptorW, GetSecurityInfo,
     SDDL_REVISION_1, SE_KERNEL_OBJECT,
@@ -16,7 +16,9 @@ use windows_sys::Win32::Security::{
     TOKEN_USER, TokenUser,
 };
 use windows_sys::Win32::Storage::FileSystem::CreateDirectoryW;
-use windows_sys::Win32::System::Threading::{GetCurrentProcess, OpenProcessToken};
+use windows_sys::Win32::System::Threading::{
+    GetCurrentProcess, OpenProcess, OpenProcessToken, PROCESS_QUERY_LIMITED_INFORMATION,
+};
 
 use super::system::{check_win32, wide};
 
@@ -97,15 +99,32 @@ pub(crate) fn check_owner(opened: &impl AsRawHandle) -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::PermissionDenied, "it belongs to another user"))
 }
 
-/// The user of this process, such as `S-1-5-18`.
+/// Whether the process with this ID runs as the current user.
+pub(crate) fn is_own_process(id: u32) -> io::Result<bool> {
+    // SAFETY: the call takes no pointers.
+    let process = unsafe { OpenProcess(PROCESS_QUERY_LIMITED_INFORMATION, 0, id) };
+    if process.is_null() {
+        return Err(io::Error::last_os_error());
+    }
+    // SAFETY: the handle is ours to close.
+    let process = unsafe { OwnedHandle::from_raw_handle(process) };
+    Ok(user_sid(process.as_raw_handle())? == current_user_sid()?)
+}
+
 fn current_user_sid() -> io::Result<String> {
+    // SAFETY: the call has no preconditions.
+    user_sid(unsafe { GetCurrentProcess() })
+}
+
+/// The user of `process`, such as `S-1-5-18`.
+fn user_sid(process: HANDLE) -> io::Result<String> {
     // A TOKEN_USER and the identifier that it points to, which has 68 bytes at most.
     let mut token = null_mut();
     let mut user = [0_u64; 16];
     let mut length = 0;
     // SAFETY: the output pointers are valid, and the token is ours to close.
     unsafe {
-        check_win32(OpenProcessToken(GetCurrentProcess(), TOKEN_QUERY, &raw mut token))?;
+        check_win32(OpenProcessToken(process, TOKEN_QUERY, &raw mut token))?;
         let _closed = OwnedHandle::from_raw_handle(token);
         let size = size_of_val(&user) as u32;
         let user = user.as_mut_ptr();
