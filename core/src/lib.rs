@@ -83,7 +83,7 @@ pub use api::migration::{
     MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
 };
 pub use api::node::Node;
-pub use api::offline::{check, recover_lost_quorum, sign_out};
+pub use api::offline::{accept_move, check, recover_lost_quorum, sign_out};
 #[doc(hidden)]
 pub use api::pages;
 pub use api::replicate::{replicate, replicate_with};

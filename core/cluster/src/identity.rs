@@ -1,11 +1,12 @@
 //! [`Identity`]: what this node presents in handshakes, and which peers it accepts.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use quorumlite_base::env;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk;
 use quorumlite_base::sync::RwLock;
@@ -14,8 +15,10 @@ use quorumlite_pages::MAIN;
 use quorumlite_system::{Database, FeatureVersions};
 use quorumlite_transport::{Build, ClusterId, Local, Peer, Security, Token, Traffic};
 use sha2::{Digest, Sha256};
+use tokio::sync::SetOnce;
 
 use crate::config::Config;
+use crate::directory::home::{Home, Origin};
 use crate::directory::outbox_files::OutboxFiles;
 use crate::directory::sign_out::other_token_name;
 use crate::directory::{
@@ -50,8 +53,10 @@ pub struct Identity {
     addresses: Addresses,
     /// The last refusal caused by an incompatible build, and its time.
     other_build: RwLock<Option<(Error, Instant)>>,
-    /// The last time that another cluster claimed this node as its member, and the error to report.
-    claimed: RwLock<Option<(Error, Instant)>>,
+    /// The first node of another cluster that has claimed this one as its member.
+    claimant: SetOnce<Peer>,
+    leads: AtomicBool,
+    home: RwLock<Home>,
     traffic: Arc<Traffic>,
     token: RwLock<Option<Arc<Token>>>,
 }
@@ -73,7 +78,9 @@ impl Identity {
             instance,
             addresses: Addresses::default(),
             other_build: RwLock::new(None),
-            claimed: RwLock::new(None),
+            claimant: SetOnce::new(),
+            leads: AtomicBool::new(false),
+            home: RwLock::default(),
             traffic: Arc::default(),
             token: RwLock::new(None),
         }
@@ -150,13 +157,57 @@ impl Identity {
 
     /// A recent refusal caused by incompatible builds, if any.
     pub(crate) fn build_refusal(&self) -> Option<Error> {
-        unexpired(&self.other_build)
+        let refusal = self.other_build.read();
+        refusal.as_ref().filter(|(_, at)| env::since(*at) < REFUSAL_TTL).map(|(e, _)| e.clone())
     }
 
-    /// An error if this node created a cluster in an empty directory, while another cluster expects
-    /// a member with its name here. The directory was probably lost.
-    pub(crate) fn claimed_elsewhere(&self) -> Option<Error> {
-        unexpired(&self.claimed)
+    /// Waits until another cluster claims this node as its member.
+    pub(crate) async fn claimant(&self) -> &Peer {
+        self.claimant.wait().await
+    }
+
+    /// Sets whether later handshakes come from a leader.
+    pub(crate) fn set_leads(&self, leads: bool) {
+        self.leads.store(leads, Ordering::Release);
+    }
+
+    /// Reads the directory's [`Home`], and avoids its addresses from now on. Blocks.
+    pub(crate) fn load_home(&self) -> Result<(Home, Origin)> {
+        let (home, origin) = Home::load(self.directory.read().as_ref().ok_or_else(Error::closed)?)?;
+        *self.home.write() = home.clone();
+        Ok((home, origin))
+    }
+
+    /// See [`Home::save`]. A failure is only logged, because a node with a full disk must open.
+    pub(crate) async fn save_home(&self) {
+        let Some(directory) = self.directory.read().clone() else { return };
+        let home = self.home.read().clone();
+        if let Err(error) = blocking(move || home.save(&directory)).await {
+            tracing::warn!(%error, "cannot record where this node runs");
+        }
+    }
+
+    /// See [`Home::address`].
+    pub(crate) fn set_home_address(&self, address: Option<String>) {
+        self.home.write().address = address;
+    }
+
+    /// See [`Home::avoided`].
+    pub(crate) fn avoided(&self) -> BTreeSet<String> {
+        self.home.read().avoided.clone()
+    }
+
+    pub(crate) fn set_avoided(&self, addresses: BTreeSet<String>) {
+        self.home.write().avoided = addresses;
+    }
+
+    /// Records that a node of this cluster is at `address`. If that is an avoided one, this node is
+    /// in the cluster that those belong to.
+    pub(crate) fn note_member_at(&self, address: &str) {
+        let mut home = self.home.write();
+        if home.avoided.contains(address) {
+            home.avoided.clear();
+        }
     }
 
     /// Releases the directory lock.
@@ -268,27 +319,6 @@ impl Identity {
     }
 }
 
-fn unexpired(refusal: &RwLock<Option<(Error, Instant)>>) -> Option<Error> {
-    let refusal = refusal.read();
-    refusal.as_ref().filter(|(_, at)| env::since(*at) < REFUSAL_TTL).map(|(e, _)| e.clone())
-}
-
-fn claimed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
-    Error::new(
-        ErrorCode::ForbiddenCluster,
-        format!(
-            "this node was opened without join in an empty directory and so created a new \
-             cluster, but node {:?} of cluster {} expects its member {me:?} at this address. Its \
-             directory may have been lost, so writes are rejected. To rejoin, close it, save \
-             any writes with `quorumlite backup DIR FILE`, move its directory away, and open it \
-             with join=[the address of a member]. If a new cluster is \
-             intended, remove {me:?} from the old one, or stop the old cluster",
-            peer.node_id,
-            hex(theirs)
-        ),
-    )
-}
-
 /// Not `FORBIDDEN_CLUSTER`: the peer's own cluster is intact and continues without this node.
 fn wrong_node(expected: &str) -> Error {
     Error::new(
@@ -346,6 +376,21 @@ impl Local for Identity {
         self.peers_digest.read().clone()
     }
 
+    fn leads(&self) -> bool {
+        self.leads.load(Ordering::Acquire)
+    }
+
+    fn check_may_dial(&self, address: &str) -> Result<()> {
+        if !self.home.read().avoided.contains(address) {
+            return Ok(());
+        }
+        let message = format!(
+            "{address} is not dialled, because this node may be a copy from the cluster there; if \
+             it belongs to that cluster, put this address in join or peers"
+        );
+        Err(Error::new(ErrorCode::PeerUnreachable, message))
+    }
+
     fn traffic(&self) -> Arc<Traffic> {
         self.traffic.clone()
     }
@@ -365,6 +410,7 @@ impl Local for Identity {
             && peer.cluster_id.is_some()
             && peer.cluster_id == self.cluster_id()
         {
+            self.note_member_at(address);
             self.addresses.record(&peer.node_id, address);
         }
     }
@@ -374,14 +420,13 @@ impl Local for Identity {
     }
 
     fn admit(&self, peer: &Peer) -> Result<()> {
+        if peer.cluster_id != self.cluster_id() && peer.claims(&self.stored.read().node_id) {
+            _ = self.claimant.set(peer.clone());
+        }
         match (self.cluster_id(), peer.cluster_id) {
             (Some(mine), Some(theirs)) if mine != theirs => {
                 let stored = self.stored.read();
                 let is_expected = peer.expects.as_ref() == Some(&stored.node_id);
-                if stored.is_bootstrap_node && is_expected {
-                    let claimed = claimed_by(&stored.node_id, peer, &theirs);
-                    *self.claimed.write() = Some((claimed, env::now()));
-                }
                 match &peer.expects {
                     Some(expected) if stored.is_bootstrap_node || !is_expected => {
                         Err(wrong_node(expected))

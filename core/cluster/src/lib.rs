@@ -49,6 +49,7 @@ pub use bootstrap::probe::check_same_cluster;
 pub use commit::{load_receipt, transaction_receipt};
 pub use databases::{Databases, WritePosition};
 pub use devices::Tokens;
+pub use directory::home::accept_move;
 pub use directory::lock_file::LockFile;
 pub use directory::sign_out::{check_no_pending_writes, sign_out};
 pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};

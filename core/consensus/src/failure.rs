@@ -93,7 +93,8 @@ impl Failure {
         self.set(Error::closed());
     }
 
-    fn set(&self, cause: Error) {
+    /// Records `cause`, unless there is an earlier one.
+    pub(crate) fn set(&self, cause: Error) {
         self.other.send_if_modified(|first| {
             let fresh = first.is_none();
             first.get_or_insert(cause);

@@ -325,6 +325,14 @@ impl Consensus {
         self.raft.failure.get()
     }
 
+    /// Stops this node as a failure would. All later calls fail with `cause`.
+    pub async fn stop(&self, cause: Error) {
+        self.raft.failure.set(cause);
+        if let Err(e) = self.raft.shutdown().await {
+            tracing::warn!(error = %e, "raft did not stop cleanly");
+        }
+    }
+
     /// Waits until this node has failed or shut down, and returns the cause.
     pub async fn stopped(&self) -> Error {
         // Every failure stops Raft, which closes this channel.

@@ -85,6 +85,10 @@ impl Simulator for Hooks {
         (if is_full { 0 } else { 32 << 30 }, 64 << 30)
     }
 
+    fn disk_number(&self) -> u64 {
+        world().machine(caller()).restored_copies
+    }
+
     fn observe(&self, what: Observed) {
         let machine = caller();
         if let Observed::Committed { index, .. } = what

@@ -35,6 +35,8 @@ pub struct Machine {
     pub may_be_removed: bool,
     /// It has the disk of a replaced member, so the cluster should reject its node.
     pub has_replaced_disk: bool,
+    /// How often its files were put back from a copy. Its node rejoins each time.
+    pub restored_copies: u64,
     /// Its files were damaged, so its node may be quarantined or rejoin.
     pub has_flipped_bits: bool,
     /// Plain SQLite changes a database before the next process opens its node.
@@ -84,6 +86,7 @@ impl Machine {
             has_new_build: !plan.is_upgraded || machine >= plan.machines,
             may_be_removed: false,
             has_replaced_disk: false,
+            restored_copies: 0,
             has_flipped_bits: false,
             edits_database: false,
             clock_ahead_ms: 0,

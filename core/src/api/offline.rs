@@ -43,6 +43,19 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     quorumlite_cluster::recover::recover_lost_quorum(path)
 }
 
+/// Declares that the data directory at `path` was moved by copying its files, so that it opens as
+/// the same member although no majority can confirm it (`CONFIG_COPIED`).
+///
+/// **Its node must not have run since the copy was made, and the original must never run again.**
+/// The cluster could otherwise lose acknowledged writes. The directory must not be open. Blocks.
+///
+/// # Errors
+/// `Config` if the directory is in use or holds no node, `Unavailable` if the disk fails.
+pub fn accept_move(path: impl AsRef<Path>) -> Result<()> {
+    close_lingering_in(path.as_ref());
+    quorumlite_cluster::accept_move(path.as_ref())
+}
+
 /// Removes the databases and the outbox of the dial-out replica at `path`, which must not be open,
 /// as [`Node::sign_out`](crate::Node::sign_out) does. It needs no token, and does nothing if the
 /// directory has no node. Blocks.

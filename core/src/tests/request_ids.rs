@@ -87,7 +87,7 @@ async fn a_node_that_has_lost_its_directory_does_not_deny_an_earlier_attempt() {
     two.resume().await.unwrap();
     three.resume().await.unwrap();
     let began = Instant::now();
-    while empty.core_for_test().replica.check_not_claimed().is_ok() {
+    while empty.core_for_test().replica.check_running().is_ok() {
         assert!(began.elapsed() < TEST_TIMEOUT, "the old cluster has not called");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

@@ -25,6 +25,7 @@ async fn a_snapshot_is_fetched_from_a_leader_whose_handshake_had_no_address() {
         instance: Vec::new(),
         peers_digest: None,
         expects: None,
+        leads: false,
         device: None,
     };
 

@@ -164,6 +164,10 @@ async fn verify_cluster(
     expected_rows: &[Vec<Value>],
     tally: &Tally,
 ) {
+    // Unlike a real power cut, the model has written new files.
+    for i in begun(root) {
+        quorumlite::accept_move(root.join(NAMES[i])).expect("accepted");
+    }
     let opening = begun(root).into_iter().map(|i| Node::open(config(root, i, addresses)));
     let mut nodes = Vec::new();
     for opened in futures_util::future::join_all(opening).await {

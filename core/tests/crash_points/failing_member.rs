@@ -106,6 +106,8 @@ async fn fail_and_heal(
     let loss = if random.below(2) == 0 { Loss::All } else { Loss::Random };
     empty(&dir);
     after(&disk, &ops).after_power_cut(loss, random, &dir);
+    // Unlike a real power cut, the model has written new files.
+    quorumlite::accept_move(&dir).expect("accepted");
     cluster.nodes[at] =
         cluster.open(at).await.unwrap_or_else(|e| panic!("{what}, {loss:?} lost: {e:?}"));
     let progress = Progress { submitted: last, acknowledged: last, ..Progress::default() };

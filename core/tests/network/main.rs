@@ -2,9 +2,11 @@
 
 mod address_changes;
 mod commit_notices;
+mod copied_directories;
 mod dial_out;
 mod http_hook;
 mod local_network;
+mod lost_first_node;
 mod peers;
 mod round_trips;
 mod security;

@@ -140,10 +140,11 @@ async fn an_unfinished_join_does_not_bootstrap_a_second_cluster() {
     first.close().await.unwrap();
 }
 
-/// Replaces a directory with a copy.
+/// Replaces a directory with a copy that its node does not detect, as a disk snapshot would.
 fn restore(copy: &Path, to: &Path) {
     fs::remove_dir_all(to).unwrap();
     copy_directory(copy, to);
+    quorumlite::accept_move(to).unwrap();
 }
 
 async fn insert(node: &Node, rows: usize) {

@@ -31,6 +31,9 @@ pub struct Hello {
     /// From a device, which has no certificate.
     #[prost(message, optional, tag = "17")]
     pub credential: ::core::option::Option<Credential>,
+    /// See `Local::leads`.
+    #[prost(bool, tag = "13")]
+    pub leads: bool,
 }
 /// See `Build`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -236,7 +236,7 @@ impl Client {
         address: &str,
         node_id: &str,
     ) -> Result<impl Future<Output = Result<Link, Error>>, Error> {
-        let tcp = handshake::connect(address).await?;
+        let tcp = handshake::connect(address, &*self.pool.local).await?;
         Ok(async move {
             let Pool { tls, local, limits, stop, tasks, .. } = &*self.pool;
             let tls = tls.as_deref();

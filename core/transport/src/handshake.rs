@@ -55,11 +55,12 @@ pub(super) async fn dial(
 ) -> Result<Established, Error> {
     let device = tls.and_then(Tls::device);
     device.map_or(Ok(()), |device| device.load(local))?;
-    initiate(connect(address).await?, address, expect, tls, local, lane).await
+    initiate(connect(address, local).await?, address, expect, tls, local, lane).await
 }
 
 /// The first part of [`dial`], which resolves `address` and opens a TCP connection.
-pub(super) async fn connect(address: &str) -> Result<socket::Stream, Error> {
+pub(super) async fn connect(address: &str, local: &dyn Local) -> Result<socket::Stream, Error> {
+    local.check_may_dial(address)?;
     machines::connect(address).await.map_err(|e| unreachable(address, &e))
 }
 
@@ -116,6 +117,7 @@ pub(super) async fn initiate(
             expects: expect.unwrap_or_default().to_owned(),
             address: local.address().unwrap_or_default(),
             instance: local.instance(),
+            leads: local.leads(),
             credential: device.map(|device| device.credential()),
         }),
     )
@@ -150,6 +152,7 @@ pub(super) async fn initiate(
         peers_digest: (!reply.peers_digest.is_empty()).then_some(reply.peers_digest),
         instance: reply.instance,
         expects: None,
+        leads: false,
         device: None,
     };
     same_cluster(local.cluster_id(), &peer)?;
@@ -325,6 +328,7 @@ fn check(
         peers_digest: None,
         instance: hello.instance,
         expects: (!hello.expects.is_empty() && lane != Lane::Replica).then_some(hello.expects),
+        leads: hello.leads,
         device,
     };
     if let Some(device) = &peer.device {

@@ -130,11 +130,24 @@ pub struct Peer {
     pub peers_digest: Option<String>,
     /// The node ID that the peer expected when it dialled, if it sent one.
     pub expects: Option<String>,
+    /// Whether the peer dialled as the leader of its cluster.
+    pub leads: bool,
     /// The device that dialled, or `None` if the peer has the cluster's credentials.
     pub device: Option<Device>,
 }
 
 impl Peer {
+    /// Whether the peer has dialled this address to reach a member of its cluster.
+    pub fn expects_member(&self) -> bool {
+        self.cluster_id.is_some() && self.expects.is_some()
+    }
+
+    /// Whether that cluster counts on the node `node_id` here. A node without a leader may be the
+    /// remnant of a cluster, so it must know the name too.
+    pub fn claims(&self, node_id: &str) -> bool {
+        self.expects_member() && (self.leads || self.expects.as_deref() == Some(node_id))
+    }
+
     /// As [`Lane::concurrency`]. A device gets less, because each answer that it leaves unread
     /// holds memory.
     fn concurrency(&self) -> u32 {
@@ -173,6 +186,16 @@ pub trait Local: Send + Sync + 'static {
     /// A digest of the initial peers that this node has reached, while it waits to bootstrap.
     fn peers_digest(&self) -> Option<String> {
         None
+    }
+
+    /// Whether this node is the leader of its cluster.
+    fn leads(&self) -> bool {
+        false
+    }
+
+    /// Decides whether a connection to `address` may be opened.
+    fn check_may_dial(&self, _address: &str) -> Result<()> {
+        Ok(())
     }
 
     /// The byte counters shared by all connections.

@@ -34,6 +34,9 @@ pub trait Simulator: Sync {
     /// The free and total bytes of the calling node's disk.
     fn disk_space(&self) -> (u64, u64);
 
+    /// A number that changes when the calling node's files are replaced by copies.
+    fn disk_number(&self) -> u64;
+
     /// Reports an event on the calling node.
     fn observe(&self, what: Observed);
 

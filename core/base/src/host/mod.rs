@@ -25,6 +25,7 @@ pub mod lock_holders;
 #[cfg(unix)]
 pub(crate) mod owner;
 pub mod per_process;
+pub mod persistent_id;
 pub mod private;
 #[cfg_attr(windows, path = "windows/system.rs")]
 pub mod system;

@@ -175,9 +175,9 @@ impl Bootstrap {
     /// The addresses to ask, each once, without this node's own.
     pub(super) fn candidates(&self, wanted: &JoinOptions) -> Vec<String> {
         let mut addresses = wanted.join.clone();
-        addresses.extend(
-            self.consensus.membership.others().map(|m| self.consensus.membership.address_of(&m)),
-        );
+        let membership = &self.consensus.membership;
+        let stored = membership.others().map(|m| membership.address_of(&m));
+        addresses.extend(stored.filter(|a| self.replica.identity.check_may_dial(a).is_ok()));
         let mut seen = std::collections::HashSet::new();
         addresses.retain(|a| !a.is_empty() && !self.peers.is_own(a) && seen.insert(a.clone()));
         addresses
@@ -246,7 +246,13 @@ impl Bootstrap {
                 ..self.join_request(wanted, deadline)
             };
             let mine = request.directory.clone();
-            match self.send_join(address, request, deadline).await?.listed {
+            let answer = self.send_join(address, request, deadline).await?;
+            // The membership of a copied cluster may still have addresses of the original.
+            if !answer.avoided.is_empty() {
+                self.replica.identity.set_avoided(answer.avoided.into_iter().collect());
+                self.replica.identity.save_home().await;
+            }
+            match answer.listed {
                 None => return Ok(()),
                 Some(listed) if listed.directory == mine => {
                     return if listed.votes && !self.consensus.service.is_admitted() {

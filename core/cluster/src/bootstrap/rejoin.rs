@@ -1,9 +1,11 @@
-//! Replaces a member whose log, vote or database is too damaged to open.
+//! Replaces a member whose log, vote or database is too damaged to open, or is a
+//! [copy](super::relocation).
 //!
 //! The node takes a new directory ID and joins like an empty one, so it cannot vote before its
 //! former membership is removed. Nothing changes until a leader has confirmed a quorum without this
 //! node. That quorum holds every committed entry.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,16 +20,17 @@ use quorumlite_base::role::Role;
 use quorumlite_system::Database;
 use quorumlite_transport::{Client, Lane, Local, machines, resolve_service};
 
+use super::relocation::Relocation;
 use crate::codec;
 use crate::config::Config;
-use crate::directory::{DIAL_OUT_MARKER, REJOIN_MARKER, directory_error, hex, unhex};
+use crate::directory::{
+    DIAL_OUT_MARKER, MEMBERS_FILE, REJOIN_MARKER, directory_error, hex, known_addresses, unhex,
+};
 use crate::identity::Identity;
 use crate::proto::{self, Method};
 use quorumlite_base::random::random_id;
 use quorumlite_consensus::{Consensus, DirectoryId, INCOMING, MemberEntry, SEED_FILE};
 
-/// The other members' addresses, one per line. It is only a hint, and so is not synced.
-const MEMBERS_FILE: &str = "quorumlite.members";
 /// Holds [`PARTS`] until the node has joined.
 const DAMAGED_DIR: &str = "damaged";
 const PARTS: [&str; 3] = ["state", "log", INCOMING];
@@ -36,6 +39,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The addresses cannot be saved while the disk is full.
 const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+const NO_MAJORITY: &str = "nothing was changed, because no healthy majority responded without this \
+    node. Start the other members and open it again, or use recover_lost_quorum on a healthy member";
 
 /// The content of the marker file, which exists from the decision until the node has joined.
 struct Marker {
@@ -52,44 +58,66 @@ pub(crate) struct Rejoin {
     /// Where to look for the leader.
     addresses: Vec<String>,
     listens: bool,
+    /// The role with which the node would join if it were empty, if it has `join` or `peers`.
+    role_if_empty: Option<Role>,
     /// The directory is a dial-out replica, and is opened as one.
     is_dial_out: bool,
 }
 
 impl Rejoin {
     pub(crate) fn new(dir: &Path, identity: &Arc<Identity>, config: &Config) -> Rejoin {
-        let addresses = [&config.join[..], &config.peers, &lines(&dir.join(MEMBERS_FILE))].concat();
-        let listens = config.listen.is_some();
-        let is_dial_out = config.is_dial_out() && dir.join(DIAL_OUT_MARKER).exists();
-        Rejoin { dir: dir.to_owned(), identity: identity.clone(), addresses, listens, is_dial_out }
+        let seeds = [&config.join[..], &config.peers].concat();
+        Rejoin {
+            dir: dir.to_owned(),
+            identity: identity.clone(),
+            role_if_empty: (!seeds.is_empty()).then_some(config.role),
+            addresses: [seeds, known_addresses(dir)].concat(),
+            listens: config.listen.is_some(),
+            is_dial_out: config.is_dial_out() && dir.join(DIAL_OUT_MARKER).exists(),
+        }
     }
 
-    /// Calls `start`. If that finds damage, calls it again on an empty directory once that is safe.
+    /// Completes the changes to the files that an interrupted rejoin has begun.
+    pub(crate) async fn resume(&self) -> Result<()> {
+        self.blocking(Rejoin::prepare).await
+    }
+
+    /// Calls `start`. If that finds damage, or the directory is a copy that must rejoin, calls it on
+    /// an empty directory once that is safe.
     ///
     /// # Errors
-    /// Those of `start`; `Closed` if `abandoned` completes while waiting for a leader; disk errors.
+    /// Those of `start`; `CONFIG_COPIED`; `Closed` if `abandoned` completes while waiting for a
+    /// leader; disk errors.
     pub(crate) async fn start<F: Future<Output = Result<Consensus>>>(
         &self,
         start: impl Fn() -> F,
+        relocation: &Relocation,
         client: &Client,
         deadline: Instant,
         abandoned: impl Future<Output = ()>,
     ) -> Result<Consensus> {
-        self.blocking(Rejoin::prepare).await?;
-        let damage = match start().await {
-            Err(e) if is_damage(&e) => e,
-            started => return started,
+        let cause = if relocation.must_rejoin {
+            relocation.refuse_if_obsolete(client, &self.identity).await?;
+            relocation.copied()
+        } else {
+            match start().await {
+                Err(e) if is_damage(&e) => e,
+                started => return started,
+            }
         };
         let decision = tokio::select! {
-            decision = self.wait_until_safe(client, deadline) => decision,
+            decision = self.wait_until_safe(relocation, client, deadline) => decision,
             () = abandoned => return Err(Error::closed()),
         };
-        let (role, addresses) = decision.map_err(|advice| damage.clone().with_advice(advice))?;
-        tracing::error!(error = %damage, "discarding this node's damaged files and rejoining the \
-                                          cluster");
+        let (role, addresses) = decision.map_err(|advice| cause.clone().with_advice(advice))?;
+        tracing::error!(error = %cause, "discarding this node's log and rejoining the cluster");
         let text = format!("{}\n{}\n{}", hex(&random_id()?), role.as_str(), addresses.join("\n"));
         self.identity.save_file(REJOIN_MARKER, &text, true)?;
-        self.blocking(Rejoin::prepare).await?;
+        self.resume().await?;
+        // Only now may a copy pass for an original.
+        if relocation.must_rejoin {
+            self.identity.save_home().await;
+        }
         start().await
     }
 
@@ -123,7 +151,7 @@ impl Rejoin {
         {
             tracing::debug!(%error, "cannot mark the directory as a dial-out replica");
         }
-        let mut saved = lines(&self.dir.join(MEMBERS_FILE));
+        let mut saved = known_addresses(&self.dir);
         let mut changes = consensus.membership.watch_other_addresses();
         env::spawn(async move {
             let mut addresses = saved.clone();
@@ -150,28 +178,34 @@ impl Rejoin {
     /// Returns this node's role and the members' addresses, or else advice.
     async fn wait_until_safe(
         &self,
+        relocation: &Relocation,
         client: &Client,
         deadline: Instant,
-    ) -> Result<(Role, Vec<String>), &'static str> {
+    ) -> Result<(Role, Vec<String>), String> {
         if self.is_dial_out {
             // It has acknowledged nothing.
             return Ok((Role::Learner, self.addresses.clone()));
         }
-        if !self.listens || self.addresses.is_empty() || self.identity.cluster_id().is_none() {
-            return Err("open it with listen and join if it has a cluster, or restore a backup");
+        let stored = relocation.other_addresses(&self.identity.node_id());
+        let addresses = BTreeSet::from_iter(self.addresses.iter().chain(&stored));
+        if !self.listens || addresses.is_empty() || self.identity.cluster_id().is_none() {
+            let advice = "open it with listen and join if it has a cluster, or restore a backup";
+            return Err(advice.to_owned());
         }
+        // A copy may be from before an earlier rejoin or a removal.
+        let role_if_unlisted = self.role_if_empty.filter(|_| relocation.must_rejoin);
         let wait = async {
             loop {
                 let mut asked = Vec::new();
-                for address in &self.addresses {
+                for address in &addresses {
                     asked.push(ask_leader(client, address));
                 }
                 let listed = join_all(asked).await.into_iter().flatten().next();
                 if let Some(members) = listed {
-                    let Some(role) = self.role_in(&members) else {
-                        return Err(
-                            "it is no longer a member: move its directory away and join again",
-                        );
+                    let Some(role) = self.role_in(&members).or(role_if_unlisted) else {
+                        let advice =
+                            "it is no longer a member: move its directory away and join again";
+                        return Err(advice.to_owned());
                     };
                     if has_sound_majority(client, &members).await {
                         let addresses = members.into_iter().map(|m| m.info.address);
@@ -181,10 +215,11 @@ impl Rejoin {
                 env::sleep(RETRY_INTERVAL).await;
             }
         };
-        env::timeout_at(deadline, wait).await.unwrap_or(Err(
-            "nothing was changed, because no healthy majority responded without this node. Start \
-             the other members and open it again, or use recover_lost_quorum on a healthy member",
-        ))
+        match env::timeout_at(deadline, wait).await {
+            Ok(decision) => decision,
+            Err(_) if relocation.must_rejoin => Err(relocation.advice_for_copy()),
+            Err(_) => Err(NO_MAJORITY.to_owned()),
+        }
     }
 
     fn role_in(&self, members: &[MemberEntry]) -> Option<Role> {

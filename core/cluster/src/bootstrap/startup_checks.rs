@@ -13,6 +13,7 @@ use quorumlite_transport::{CallError, Local};
 
 use super::context::{Bootstrap, JoinOptions};
 use super::discovery::HELLO_TIMEOUT;
+use super::relocation::has_left;
 use crate::directory::SUPERSEDED_MARKER;
 use crate::identity::superseded;
 use crate::membership::service::belongs_to;
@@ -67,10 +68,7 @@ impl Bootstrap {
         let recovered = refusals.iter().position(|(_, e)| e.code() == ErrorCode::ForbiddenCluster);
         if let Some(recovered) = recovered {
             let (address, e) = refusals.swap_remove(recovered);
-            return Err(e.context(format!(
-                "the member at {address} has left this cluster: if recover_lost_quorum started a \
-                 new one there, move this node's data directory away and join the new one"
-            )));
+            return Err(has_left(&address, e));
         }
         if voters - refusals.len() > voters / 2 {
             return Ok(());

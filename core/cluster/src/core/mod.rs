@@ -7,18 +7,20 @@ mod tasks;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorumlite_archive::Restored;
 use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::metrics::Counters;
 use quorumlite_consensus::Consensus;
+use quorumlite_transport::Local;
 
 use self::suspension::Suspension;
 use self::tasks::Tasks;
 use crate::backup;
 use crate::backup::service::BackupService;
+use crate::bootstrap::claimed::refuse_if_claimed;
 use crate::bootstrap::context::Bootstrap;
 use crate::bootstrap::import::import;
 use crate::bootstrap::initialize::remove_unfinished;
@@ -29,7 +31,7 @@ use crate::databases::Databases;
 use crate::devices::Tokens;
 use crate::devices::outbox::Outbox;
 use crate::directory::{DataDirectory, sign_out};
-use crate::dispatch::Services;
+use crate::dispatch::{Dispatcher, Services};
 use crate::health::observer::Observer;
 use crate::health::status::Reporter;
 use crate::import_file::ImportFile;
@@ -38,6 +40,9 @@ use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::reads::Reads;
 use crate::writes::Writes;
+
+/// How long a shutdown waits for a disk that hangs.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts, owns and stops the components of one open data directory.
 ///
@@ -99,6 +104,9 @@ impl ClusterCore {
     ) -> Result<Arc<ClusterCore>> {
         quorumlite_sqlite::initialize()?;
         let mut config = config.clone();
+        let waiting_since = env::now();
+        refuse_if_claimed(&directory, &config, Arc::new(Dispatcher::default())).await?;
+        let deadline = deadline + env::since(waiting_since);
         let begun = env::now();
         config.inspected = ImportFile::inspect(config.import_file.clone(), &config.dir).await?;
         let config = &config;
@@ -224,6 +232,10 @@ impl ClusterCore {
         self.consensus.shutdown().await;
         self.replica.client.shutdown().await;
         self.consensus.store().close_memory();
+        // A copy that was made while the node ran must differ from the files that it leaves.
+        if self.replica.address.is_some() && self.replica.identity.cluster_id().is_some() {
+            _ = env::timeout(SAVE_TIMEOUT, self.replica.identity.save_home()).await;
+        }
         self.replica.identity.release();
     }
 

@@ -21,9 +21,11 @@ use super::tasks::Tasks;
 use super::{ClusterCore, Opening};
 use crate::backup;
 use crate::backup::service::{BackupService, Destination};
+use crate::bootstrap::claimed;
 use crate::bootstrap::context::Bootstrap;
 use crate::bootstrap::import::accept_import;
 use crate::bootstrap::rejoin::Rejoin;
+use crate::bootstrap::relocation::Relocation;
 use crate::bootstrap::restore::begin_timeline;
 use crate::config::Config;
 use crate::databases::Databases;
@@ -42,7 +44,7 @@ use crate::health::{fenced_locks, network_check, space};
 use crate::identity::{Identity, load_identity};
 use crate::membership::feature_versions::{self, VersionUpgrade};
 use crate::membership::service::MembershipService;
-use crate::membership::{removal, voter_manager};
+use crate::membership::{claims, removal, voter_manager};
 use crate::peers::Peers;
 use crate::peers::initial::InitialPeers;
 use crate::pending_writes::PendingWrites;
@@ -85,10 +87,19 @@ impl ClusterCore {
 
         let events = Events::default();
         let rejoin = Rejoin::new(directory.path(), &identity, config);
-        let start = || start_consensus(config, &directory, &identity, &network, &events);
-        let started = rejoin.start(start, &network.client, deadline, abandoned.as_mut()).await;
-        let consensus = match started {
-            Ok(consensus) => Arc::new(consensus),
+        let started = async {
+            rejoin.resume().await?;
+            // Raft dials the stored addresses and votes as soon as it has started.
+            let address = network.address.as_deref();
+            let relocation = Relocation::inspect(&identity, config, address).await?;
+            let start = || start_consensus(config, &directory, &identity, &network, &events);
+            let client = &network.client;
+            let started = rejoin.start(start, &relocation, client, deadline, abandoned.as_mut());
+            let consensus = started.await.map_err(|error| relocation.explain(error))?;
+            Result::Ok((consensus, relocation))
+        };
+        let (consensus, relocation) = match started.await {
+            Ok((consensus, relocation)) => (Arc::new(consensus), relocation),
             Err(error) => {
                 network.close().await;
                 return Err(error);
@@ -111,9 +122,10 @@ impl ClusterCore {
 
         if let Err(error) = node.enter_cluster(&entry_options, deadline, abandoned).await {
             node.core.shutdown().await;
-            return Err(error);
+            return Err(relocation.explain(error));
         }
         rejoin.finish(&node.core.consensus).await;
+        relocation.finish(&node.core.replica).await;
         node.publish_presence().await;
         node.span().in_scope(|| node.start_background_work(config, archive));
         Ok(node.core)
@@ -311,6 +323,8 @@ impl Starting {
         let lease_table = &core.databases.write_locks.lease_table;
         network_check::start(&core.peers, lease_table, &self.resignation, tracker, stop);
         fenced_locks::start(&core.peers, &core.writes);
+        claims::start(&core.peers, tracker, stop);
+        claimed::stop_when_claimed(&core.replica, config, tracker, stop);
         removal::start(&core.membership);
         voter_manager::start(&core.membership);
         feature_versions::start(&core.bootstrap.upgrade);

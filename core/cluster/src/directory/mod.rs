@@ -1,5 +1,6 @@
 //! [`DataDirectory`]: the directory lock and the identity file.
 
+pub(crate) mod home;
 pub(crate) mod lock_file;
 pub(crate) mod outbox_files;
 pub(crate) mod sign_out;
@@ -34,6 +35,12 @@ pub(crate) const DIAL_OUT_MARKER: &str = "quorumlite.dial-out";
 /// Contains the ID of a cluster whose only voter must not start, because a learner has been
 /// recovered in its place. It has no effect once this directory has another cluster ID.
 pub(crate) const SUPERSEDED_MARKER: &str = "quorumlite.superseded";
+/// Keeps a node from running a cluster of its own at an address that another cluster has claimed.
+/// Its first line is the ID of the node's own cluster, if any. It has no effect with another ID.
+pub(crate) const CLAIMED_MARKER: &str = "quorumlite.claimed";
+/// The other members' addresses, one per line. It exists once there has been another member. It is
+/// only a hint, and so is not synced.
+pub(crate) const MEMBERS_FILE: &str = "quorumlite.members";
 
 const IDENTITY_FILE: &str = "node";
 const FORMAT: &str = "quorumlite 2";
@@ -43,6 +50,12 @@ const OLD_FORMAT: (&str, &str) = ("quorumlite 1\n", "state/quorumlite.replica");
 /// Whether `path` is the data directory of a node, open or not.
 pub fn is_data_directory(path: &Path) -> bool {
     path.join(LOCK_FILE).exists()
+}
+
+/// The addresses in the [`MEMBERS_FILE`] of `dir`; none if it is missing or unreadable.
+pub(crate) fn known_addresses(dir: &Path) -> Vec<String> {
+    let text = fs::read_to_string(dir.join(MEMBERS_FILE)).unwrap_or_default();
+    text.lines().map(str::to_owned).collect()
 }
 
 /// A locked data directory. Its path is resolved once, so later changes to the working directory or
@@ -240,9 +253,20 @@ impl DataDirectory {
 
     /// Replaces the file `name` atomically.
     pub(crate) fn save_file(&self, name: &str, text: &str, durably: bool) -> Result<()> {
+        self.save_file_with(name, |_| Ok(text.to_owned()), durably)
+    }
+
+    /// As [`DataDirectory::save_file`], with a text that depends on the new file.
+    fn save_file_with(
+        &self,
+        name: &str,
+        text: impl FnOnce(&File) -> std::io::Result<String>,
+        durably: bool,
+    ) -> Result<()> {
         let new = format!("{name}.new");
         let write = || {
             let mut file = self.folder.create_file(&new)?;
+            let text = text(&file)?;
             file.write_all(text.as_bytes())?;
             if !durably || self.temporary.is_some() {
                 return self.folder.rename(&new, name);

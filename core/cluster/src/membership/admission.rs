@@ -47,6 +47,7 @@ impl MembershipService {
         {
             return Err(crate::import_file::differs("the joining node's SQLite file"));
         }
+        self.replica.identity.note_member_at(&request.address);
         if request.prepare {
             return self.remove_predecessor(request, index).await;
         }
@@ -177,7 +178,8 @@ impl MembershipService {
                     directory: directory(&member),
                     votes: member.role == Role::Voter,
                 });
-                return Ok(proto::MemberResponse { index, listed, ..Default::default() });
+                let avoided = Vec::from_iter(self.replica.identity.avoided());
+                return Ok(proto::MemberResponse { index, listed, avoided });
             }
             let change = MemberChange::Remove(request.node_id.clone());
             if let Some(at) = self.consensus.membership.change_members(&seen, vec![change]).await? {

@@ -3,7 +3,7 @@
 
 pub(super) mod admission;
 pub(super) mod changes;
-
+pub(super) mod claims;
 pub(super) mod feature_versions;
 pub(super) mod removal;
 pub(super) mod service;

@@ -268,13 +268,9 @@ impl Replica {
     }
 
     /// # Errors
-    /// `Forbidden` if this node created a cluster, is still its only member, and another cluster
-    /// claims it.
+    /// `Forbidden` if this node has stopped because another cluster claims it.
     pub fn check_not_claimed(&self) -> Result<()> {
-        match self.identity.claimed_elsewhere() {
-            Some(e) if self.consensus.membership.members().len() < 2 => Err(e),
-            _ => Ok(()),
-        }
+        self.stopped().filter(|e| e.code() == ErrorCode::ForbiddenCluster).map_or(Ok(()), Err)
     }
 
     /// The error for a cluster without a leader.

@@ -31,6 +31,7 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
             machine.has_new_build |= machine.may_be_removed;
             machine.may_be_removed
         }
+        (_, ErrorCode::ConfigCopied) => world().machine(machine).restored_copies > 0,
         (_, ErrorCode::ConfigInvalid) => world().machine(machine).has_replaced_disk,
         (_, ErrorCode::SQLITE_FULL) if world().plan.faults.contains(&Fault::DiskFull) => true,
         (_, ErrorCode::Internal) => has_disk_failed,

@@ -141,8 +141,9 @@ fn empty_disk() {
     }
 }
 
-/// Raft assumes that members keep acknowledged data, so no other fault may occur until this one has
-/// caught up. That case is described in `docs/runbooks/lost-member.md` and not simulated.
+/// Puts back a copy of the files, which the node detects, or a snapshot of the disk, which it cannot.
+/// No other fault may occur until it has caught up: a rejoin needs a majority without this node, and
+/// Raft assumes that members keep acknowledged data.
 fn old_disk() {
     let machine = victim();
     let mut copy = Default::default();
@@ -156,6 +157,11 @@ fn old_disk() {
         note!("FAULT {} has an old copy of its disk", name(machine));
         world().count("old-disks");
         swap_disk(machine, &mut copy);
+        if rng::one_in(2) {
+            note!("FAULT the files of {} are copies", name(machine));
+            world().count("copied-files");
+            world().machine(machine).restored_copies += 1;
+        }
     });
     liveness::check();
 }
