@@ -27,9 +27,6 @@ impl LocalNode {
         if matches!(level, Consistency::None | Consistency::Session) {
             return Some(core.reads.check_staleness(level, max_staleness).is_ok());
         }
-        if replica.check_not_claimed().is_err() {
-            return Some(false);
-        }
         let needs_no_barrier = core.consensus.leadership.is_single_node()
             || InjectedBug::ReadWithoutBarrier.is_active();
         needs_no_barrier.then_some(true)

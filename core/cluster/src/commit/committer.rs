@@ -112,7 +112,6 @@ impl Committer {
         commit: Commit,
         timeout: Duration,
     ) -> Result<Outcome> {
-        self.replica.check_not_claimed()?;
         let name = &ticket.name;
         let is_confirmation = commit.is_confirmation();
         let mut pending = self.prepare(commit, timeout)?;

@@ -272,8 +272,7 @@ impl Reporter {
             .replica
             .stopped()
             .or_else(|| self.replica.removed())
-            .or_else(|| self.consensus.system_database().health().check_sound().err())
-            .or_else(|| self.replica.check_not_claimed().err());
+            .or_else(|| self.consensus.system_database().health().check_sound().err());
         if let Some(reason) = reason {
             return Some(reason.message().to_owned());
         }

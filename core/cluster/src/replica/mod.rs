@@ -267,12 +267,6 @@ impl Replica {
         *self.removal.lock() = Some((self.consensus.leadership.term(), index));
     }
 
-    /// # Errors
-    /// `Forbidden` if this node has stopped because another cluster claims it.
-    pub fn check_not_claimed(&self) -> Result<()> {
-        self.stopped().filter(|e| e.code() == ErrorCode::ForbiddenCluster).map_or(Ok(()), Err)
-    }
-
     /// The error for a cluster without a leader.
     pub(crate) fn no_leader(&self) -> Error {
         if let Err(suspended) = self.client.check_not_suspended() {

@@ -120,9 +120,6 @@ impl Router {
             if let Some(e) = self.replica.stopped().or_else(|| self.replica.removed()) {
                 return Err(if *has_unknown_attempt { stopped_maybe_applied(&e) } else { e });
             }
-            if let Err(e) = self.replica.check_not_claimed() {
-                return Err(if *has_unknown_attempt { e.with_effect(Effect::Unknown) } else { e });
-            }
             let leader = self.consensus.leadership.leader_address();
             if leader != last_leader {
                 failures = 0;

@@ -275,10 +275,10 @@ impl Writes {
             read_lease: self.acknowledger.read_lease.id(),
             is_first: false,
         };
-        // On the leader, the writes need not be encoded. The router reports a claimed node, and
+        // On the leader, the writes need not be encoded. The router reports a stopped node, and
         // waits for a majority.
         let is_leader = self.replica.consensus.leadership.is_leader_with_quorum();
-        if is_leader && self.replica.check_not_claimed().is_ok() {
+        if is_leader && self.replica.stopped().is_none() {
             let me = self.replica.node_id();
             let router = &self.acknowledger.router;
             let attempt = Attempt { is_first: !*unknown, ..attempt };

@@ -127,7 +127,6 @@ impl Source {
     /// Sends replicas to another member if this one does not apply entries.
     fn check_serving(&self) -> Result<()> {
         self.replica.check_running()?;
-        self.replica.check_not_claimed()?;
         let database = self.replica.consensus.system_database();
         if database.health().get().is_paused() || database.applied_index() == 0 {
             Err(not_ready("it is not applying the log at the moment"))
