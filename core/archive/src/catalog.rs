@@ -61,6 +61,17 @@ pub(crate) enum Goal {
     Time(u64),
 }
 
+impl Goal {
+    /// Whether it needs the writes made at `time`. An index names a state that the store has.
+    pub(crate) fn reaches(self, time: u64) -> bool {
+        match self {
+            Goal::Latest => true,
+            Goal::Index(_) => false,
+            Goal::Time(goal) => time <= goal,
+        }
+    }
+}
+
 /// For each reachable point, the last object in the chain that reaches it.
 type Reached<'a> = HashMap<Point, &'a Object>;
 

@@ -39,7 +39,7 @@ fn forked(reason: Reason, more: &[Object]) -> Catalog {
         reason,
         other: ONE.into(),
         index: 10,
-        supersedes: 100,
+        supersedes: 105,
         time: 150,
     };
     assert_eq!(Marker::parse(&marker.to_string()).as_ref(), Some(&marker));
@@ -135,27 +135,59 @@ fn an_idle_drill_is_refused_even_after_its_first_base_has_expired() {
     let chosen =
         |objects: &[Object]| selected(&forked(Reason::Restore, objects), None, Goal::Latest);
     assert_eq!(chosen(&objects).as_deref(), Some(RESTORED), "it left out nothing");
-    objects.push(log(1, 10, 11));
+    let left_out = Point { index: 11, mark: 11, time: 105 };
+    objects.push(object(ONE, 1, Kind::Segment { from: at(10), is_early: false }, left_out));
     assert_eq!(chosen(&objects), None);
     objects.push(object(RESTORED, 1, Kind::Segment { from: idle, is_early: false }, at(40)));
     assert_eq!(chosen(&objects).as_deref(), Some(RESTORED));
 }
 
 #[test]
-fn a_copy_is_selected_only_if_its_parent_is_inactive() {
+fn a_copy_is_selected_only_by_name() {
     let copy = || object(RESTORED, 1, Kind::Base { made: 200 }, at(15));
-    let mut moved = forked(Reason::Copy, &[copy()]);
-    for named in [None, Some(ONE)] {
-        assert_eq!(selected(&moved, named, Goal::Latest).as_deref(), Some(RESTORED));
-        assert_eq!(selected(&moved, named, Goal::Index(8)).as_deref(), Some(ONE));
+    for more in [&[copy()][..], &[copy(), log(1, 10, 11)]] {
+        let catalog = forked(Reason::Copy, more);
+        for goal in [Goal::Latest, Goal::Time(9000), Goal::Index(15)] {
+            assert_eq!(selected(&catalog, None, goal), None, "{goal:?}");
+        }
+        for goal in [Goal::Time(80), Goal::Index(8)] {
+            assert_eq!(selected(&catalog, None, goal).as_deref(), Some(ONE), "{goal:?}");
+        }
+        for id in [ONE, RESTORED] {
+            assert_eq!(selected(&catalog, Some(id), Goal::Latest).as_deref(), Some(id));
+            assert!(catalog.clash(id).is_some());
+        }
     }
-    assert_eq!(moved.clash(RESTORED), None);
-    let claims = moved.missing_claims(ONE);
-    moved.markers.extend(claims);
-    for catalog in [moved, forked(Reason::Copy, &[copy(), log(1, 10, 11)])] {
-        assert_eq!(selected(&catalog, None, Goal::Latest).as_deref(), Some(ONE));
+}
+
+#[test]
+fn a_restored_timeline_is_selected_only_if_its_parent_is_inactive() {
+    let restored = || object(RESTORED, 1, Kind::Base { made: 200 }, at(15));
+    let mut claimed = forked(Reason::Restore, &[restored()]);
+    assert_eq!(selected(&claimed, None, Goal::Latest).as_deref(), Some(RESTORED));
+    assert_eq!(claimed.clash(RESTORED), None);
+    assert_eq!(claimed.missing_claims(RESTORED), []);
+    let claims = claimed.missing_claims(ONE);
+    claimed.markers.extend(claims);
+    for catalog in [claimed, forked(Reason::Restore, &[restored(), log(1, 10, 11)])] {
+        assert_eq!(selected(&catalog, None, Goal::Latest), None);
         assert!(catalog.clash(ONE).is_some() && catalog.clash(RESTORED).is_some());
     }
+}
+
+#[test]
+fn an_unshared_store_serves_the_past_and_otherwise_must_be_named() {
+    let marker = Marker::unshared(ONE.into());
+    assert_eq!(Marker::parse(&marker.to_string()).as_ref(), Some(&marker));
+    let catalog = Catalog::new(vec![base(1, 5), log(1, 5, 10)], vec![marker]);
+    for goal in [Goal::Latest, Goal::Time(9000)] {
+        assert_eq!(selected(&catalog, None, goal), None);
+        assert_eq!(selected(&catalog, Some(ONE), goal).as_deref(), Some(ONE));
+    }
+    for goal in [Goal::Time(80), Goal::Index(10)] {
+        assert_eq!(selected(&catalog, None, goal).as_deref(), Some(ONE));
+    }
+    assert_eq!(catalog.missing_after(ONE, at(10)), Some(100));
 }
 
 #[test]

@@ -38,9 +38,8 @@ pub struct Restored {
     pub index: u64,
     /// The time of the last restored write.
     pub time: SystemTime,
-    /// The time of the first write that the backups are known to lack, because the leader had no
-    /// `backups` option or another key. `None` if they lack none, or an earlier state was
-    /// requested.
+    /// The time from which the backups lack writes, because the leader had no `backups` option,
+    /// another key or another store. `None` if they lack none, or an earlier state was requested.
     pub missing_since: Option<SystemTime>,
 }
 
@@ -160,11 +159,8 @@ pub async fn fetch(
         supersedes,
         time: microseconds(env::wall_clock()),
     };
-    let missing_since = all.missing_after(&cluster_id, end).filter(|since| match restore.goal() {
-        Goal::Latest => true,
-        Goal::Index(_) => false,
-        Goal::Time(time) => *since <= time,
-    });
+    let missing_since =
+        all.missing_after(&cluster_id, end).filter(|since| restore.goal().reaches(*since));
     if let Some(since) = missing_since {
         tracing::warn!(since = %timestamp(since), "the backups lack the cluster's latest writes");
     }

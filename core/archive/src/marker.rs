@@ -18,11 +18,14 @@ pub enum Reason {
     Restore,
     /// Its directory is a copy of the other's.
     Copy,
-    /// It was still running after the other was copied from it.
+    /// It was still running after the other was restored, so the other has not replaced it.
     Original,
     /// Its cluster had a write at `index` and `time` while no leader made backups. The other is the
     /// timeline itself.
     Missing,
+    /// Not all voters back up to this store, so another one may have later writes. The other is the
+    /// timeline itself.
+    Unshared,
 }
 
 /// Times are microseconds since 1970.
@@ -44,6 +47,11 @@ impl Marker {
     pub fn missing(timeline: String, index: u64, time: u64) -> Marker {
         let other = timeline.clone();
         Marker { timeline, reason: Reason::Missing, other, index, supersedes: 0, time }
+    }
+
+    /// All members give this marker the same name.
+    pub fn unshared(timeline: String) -> Marker {
+        Marker { reason: Reason::Unshared, ..Marker::missing(timeline, 0, 0) }
     }
 
     /// Returns `None` for any other object.
@@ -73,6 +81,7 @@ quorumlite_base::enum_names!(Reason {
     Copy = "copy",
     Original = "original",
     Missing = "missing",
+    Unshared = "unshared",
 });
 
 impl fmt::Display for Marker {

@@ -13,6 +13,7 @@ use sha2::{Digest, Sha256};
 use crate::proto::ArchivedEntry;
 
 pub(crate) const EXTENSION: &str = ".qlb";
+pub(crate) const SEGMENT_PREFIX: &str = "log-";
 /// The key of a base that overwrites its predecessor. Its full name is in its header.
 pub(crate) const LATEST: &str = "latest.qlb";
 

@@ -38,6 +38,14 @@ impl Store {
         match *self {}
     }
 
+    pub(crate) async fn list_bases(&self, _: &str) -> Result<Vec<(String, u64)>> {
+        match *self {}
+    }
+
+    pub(crate) async fn has(&self, _: &str) -> Result<bool> {
+        match *self {}
+    }
+
     pub(crate) async fn next(&mut self, _: usize) -> Result<Bytes> {
         match *self {}
     }

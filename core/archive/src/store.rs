@@ -1,6 +1,7 @@
 //! [`Store`]: wraps `object_store` and translates its errors.
 
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -24,7 +25,7 @@ use url::Url;
 use crate::folder;
 use crate::http::{self, Connector};
 use crate::io::run_blocking;
-use crate::name::{EXTENSION, is_cluster};
+use crate::name::{EXTENSION, SEGMENT_PREFIX, is_cluster};
 use crate::options::is_path;
 use crate::secrets::Secrets;
 
@@ -171,13 +172,8 @@ impl Store {
 
     /// The keys and sizes of the objects of `cluster`.
     pub(crate) async fn list(&self, cluster: &str) -> Result<Vec<(String, u64)>> {
-        if let Some(folder) = self.folder.as_ref().map(|folder| folder.join(cluster)) {
-            let entries = move || folder::entries(&folder, |name| name.ends_with(EXTENSION));
-            let found = self.in_folder("listed", entries).await?.into_iter();
-            let files = found.filter(|(_, found)| found.is_file());
-            return Ok(files
-                .map(|(name, file)| (format!("{cluster}/{name}"), file.len()))
-                .collect());
+        if self.folder.is_some() {
+            return self.list_folder(cluster, |_| true).await;
         }
         let path = self.path(cluster);
         let found = self.listed(self.objects.list_with_delimiter(Some(&path))).await?.objects;
@@ -187,13 +183,52 @@ impl Store {
         Ok(keys.collect())
     }
 
+    /// As [`Store::list`], but with few requests however long the log is: it stops at the first
+    /// segment, whose name sorts after those of the bases.
+    pub(crate) async fn list_bases(&self, cluster: &str) -> Result<Vec<(String, u64)>> {
+        if self.folder.is_some() {
+            return self.list_folder(cluster, |name| !name.starts_with(SEGMENT_PREFIX)).await;
+        }
+        let keys = self.objects.list(Some(&self.path(cluster))).map_ok(|object| {
+            (format!("{cluster}/{}", object.location.filename().unwrap_or_default()), object.size)
+        });
+        let segments = format!("{cluster}/{SEGMENT_PREFIX}");
+        let bases = keys.try_take_while(|(key, _)| ready(Ok(!key.starts_with(&segments))));
+        self.listed(bases.try_collect()).await
+    }
+
+    async fn list_folder(
+        &self,
+        cluster: &str,
+        wanted: fn(&str) -> bool,
+    ) -> Result<Vec<(String, u64)>> {
+        let Some(folder) = self.folder.as_ref().map(|folder| folder.join(cluster)) else {
+            return Ok(Vec::new());
+        };
+        let entries =
+            move || folder::entries(&folder, |name| name.ends_with(EXTENSION) && wanted(name));
+        let found = self.in_folder("listed", entries).await?.into_iter();
+        let files = found.filter(|(_, found)| found.is_file());
+        Ok(files.map(|(name, file)| (format!("{cluster}/{name}"), file.len())).collect())
+    }
+
+    pub(crate) async fn has(&self, key: &str) -> Result<bool> {
+        match self.guarded(self.objects.head(&self.path(key))).await? {
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            found => found.map(|_| true).map_err(|e| self.failed("read", &e)),
+        }
+    }
+
     async fn listed<T>(&self, listing: impl Future<Output = object_store::Result<T>>) -> Result<T> {
-        // This is the first request, and settings from the environment are not validated.
-        let found = AssertUnwindSafe(listing).catch_unwind().await.map_err(|_| {
+        self.guarded(listing).await?.map_err(|e| self.failed("listed", &e))
+    }
+
+    /// Runs what may be the first request. The client panics on invalid settings from the environment.
+    async fn guarded<T>(&self, request: impl Future<Output = T>) -> Result<T> {
+        AssertUnwindSafe(request).catch_unwind().await.map_err(|_| {
             let reason = "check for spaces and line breaks in its credentials, region and endpoint";
             Error::invalid(format!("cannot send a request to {}: {reason}", self.url))
-        })?;
-        found.map_err(|e| self.failed("listed", &e))
+        })
     }
 
     async fn in_folder<T: Send + 'static>(
@@ -230,7 +265,7 @@ impl Store {
     }
 
     pub(crate) async fn write(&self, key: &str, bytes: Vec<u8>) -> Result<()> {
-        let written = self.objects.put(&self.path(key), bytes.into()).await;
+        let written = self.guarded(self.objects.put(&self.path(key), bytes.into())).await?;
         written.map(drop).map_err(|e| self.failed("written", &e))
     }
 

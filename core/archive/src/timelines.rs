@@ -1,18 +1,69 @@
 //! Chooses the timeline that a restore reads.
 //!
-//! The timeline that was restored last wins, unless an earlier one wrote later than everything in
-//! it. If the restore left out writes, it may have been a drill, so it wins only once it has a
-//! write of its own. A copy continues its parent only if the parent has been inactive since the
-//! fork, as it is when a directory was moved.
+//! A restored timeline **replaces** an earlier one that has been inactive since, as after a
+//! disaster. One that still runs prevents that with a write or a **claim**. A copy replaces nothing,
+//! because a store cannot tell a test from its original. A restore needs exactly one timeline that
+//! has not been replaced. If that one left out writes, it may have been a drill, so it is chosen only
+//! once it has a write of its own.
 
 use std::collections::BTreeSet;
 
 use quorumlite_base::error::{Error, Result};
 
-use crate::catalog::{Catalog, Goal};
+use crate::catalog::{Catalog, Goal, Object};
 use crate::marker::{Marker, Reason, are_related};
 use crate::name::{Name, Point, timestamp};
 use crate::options::not_restored;
+
+const HOW_TO_CHOOSE: &str =
+    "Choose one with the option cluster (--cluster ID, or --restore-cluster ID beside --restore)";
+
+/// What the choice needs to know about a timeline. Times are microseconds since 1970.
+struct Timeline<'a> {
+    id: &'a str,
+    origin: Option<&'a Marker>,
+    start: u64,
+    last_write: u64,
+    last_write_index: u64,
+}
+
+impl Timeline<'_> {
+    fn order(&self) -> (Option<u64>, u64) {
+        (self.origin.map(Marker::order), self.start)
+    }
+
+    /// Whether it was restored after the last write of `earlier`.
+    fn follows(&self, earlier: &Timeline<'_>) -> bool {
+        let has_ended = match self.origin {
+            None => earlier.last_write <= self.start,
+            Some(origin) if origin.reason == Reason::Copy => false,
+            // A recovery takes its time from the machine, whose clock may be behind the log's.
+            Some(origin) => {
+                earlier.last_write <= origin.supersedes
+                    || (origin.other == earlier.id && earlier.last_write_index <= origin.index)
+            }
+        };
+        has_ended && earlier.order() < self.order()
+    }
+
+    /// The marker with which `earlier` denies that this timeline has replaced it.
+    fn claim_of(&self, earlier: &Timeline<'_>) -> Option<Marker> {
+        let timeline = earlier.id.to_owned();
+        let other = self.id.to_owned();
+        self.origin.map(|origin| Marker { timeline, other, reason: Reason::Original, ..*origin })
+    }
+
+    fn describe(&self) -> String {
+        let kind = match self.origin {
+            None => "an original".to_owned(),
+            Some(origin) if origin.reason == Reason::Copy => format!("a copy of {}", origin.other),
+            Some(origin) => format!("restored from {}", origin.other),
+        };
+        let start = timestamp(self.start);
+        let end = timestamp(self.last_write.max(self.start));
+        format!("{} ({kind}, {start} to {end})", self.id)
+    }
+}
 
 impl Catalog {
     /// The objects of one timeline.
@@ -25,10 +76,18 @@ impl Catalog {
     /// The objects that serve `goal`, and the goal within them.
     ///
     /// # Errors
-    /// `CONFIG_RESTORE` if the choice is ambiguous, or the timeline has no base.
+    /// `CONFIG_RESTORE` if the choice is ambiguous, another store may have later writes, or the
+    /// timeline has no base.
     pub(crate) fn select(&self, named: Option<&str>, goal: Goal) -> Result<(Catalog, Goal)> {
         let id = self.choose(named, goal)?;
-        if self.names(id).any(|name| name.made().is_some()) {
+        if named.is_none() && self.unshared_since(id).is_some_and(|since| goal.reaches(since)) {
+            return Err(not_restored(format_args!(
+                "the members did not all back up to this place, so another machine may have later \
+                 writes. Compare what `quorumlite restore URL` lists on each. To restore from this \
+                 one, set cluster to {id}"
+            )));
+        }
+        if self.has_base(id) {
             return Ok((self.only(id), goal));
         }
         let has_writes = self.names(id).any(|n| n.start().is_some_and(|p| p.time != n.to.time));
@@ -46,37 +105,70 @@ impl Catalog {
 
     /// Describes another writer that affects the restores of timeline `id`.
     pub fn clash(&self, id: &str) -> Option<String> {
-        if let Some(copy) = self.copies(id).next() {
-            return Some(format!("a copy of this directory backs up to {}", copy.timeline));
-        }
         if self.only(id).has_branches() {
             return Some(format!("two directories have written different histories to {id}"));
         }
-        match self.choose(None, Goal::Latest) {
-            _ if !self.ids().contains(id) => None,
-            Ok(chosen) if chosen == id => None,
-            Ok(chosen) => Some(format!("a restore would use {chosen}, but this node writes {id}")),
-            Err(e) => Some(e.message().to_owned()),
+        if !self.ids().contains(id) {
+            return None;
         }
+        let timelines = self.timelines();
+        let rivals = self.current(&timelines).into_iter().map(|timeline| timeline.id);
+        let rivals: Vec<_> = rivals.filter(|other| *other != id).collect();
+        if rivals.is_empty() {
+            return self.choose(None, Goal::Latest).err().map(|e| e.message().to_owned());
+        }
+        Some(format!(
+            "a restore must choose between several histories: this node writes {id}, and a copy or \
+             its original has written {}",
+            rivals.join(", ")
+        ))
     }
 
-    /// The markers that `id` must write so that no copy is restored in its place.
+    /// The markers that `id` must write so that no other timeline is restored in its place.
     pub fn missing_claims(&self, id: &str) -> Vec<Marker> {
-        self.copies(id).map(claim).filter(|claim| !self.markers.contains(claim)).collect()
+        let timelines = self.timelines();
+        let Some(own) = timelines.iter().find(|timeline| timeline.id == id) else {
+            return Vec::new();
+        };
+        let successors = timelines.iter().filter(|later| self.replaces(later, own));
+        successors.filter_map(|later| later.claim_of(own)).collect()
     }
 
-    /// The time of the first write after the point `end` of timeline `id` that the members have
-    /// marked as missing. It may be that of a restored cluster which has never made a backup.
+    /// The bases whose key a new timeline `id` inherits, the oldest first. They are those of its
+    /// parent and of the parent's replacements, so that a test copy's key does not count.
+    pub(crate) fn inherited_bases(&self, id: &str) -> Vec<&Object> {
+        let timelines = self.timelines();
+        let find = |id: &str| timelines.iter().find(|timeline| timeline.id == id);
+        let parent = self.origin(id).and_then(|origin| find(&origin.other));
+        let is_inherited = |base: &&Object| match (parent, find(&base.name.cluster)) {
+            (Some(parent), Some(other)) => other.id == parent.id || self.replaces(other, parent),
+            _ => true,
+        };
+        let mut bases: Vec<_> = self.bases().filter(is_inherited).collect();
+        bases.sort_by_key(|base| base.name.made());
+        bases
+    }
+
+    /// The time from which timeline `id`, restored up to `end`, is marked as lacking writes.
     pub(crate) fn missing_after(&self, id: &str, end: Point) -> Option<u64> {
         let is_later = |marker: &&Marker| {
-            if marker.timeline == id {
-                return marker.index > end.index;
-            }
-            let has_base = self.names(&marker.timeline).any(|name| name.made().is_some());
-            are_related(&marker.timeline, id) && !has_base && marker.time > end.time
+            if marker.timeline == id { marker.index > end.index } else { marker.time > end.time }
         };
-        let missing = self.markers.iter().filter(|marker| marker.reason == Reason::Missing);
-        missing.filter(is_later).map(|marker| marker.time).min()
+        let missing = self.marked(id, Reason::Missing).filter(is_later);
+        missing.map(|marker| marker.time).chain(self.unshared_since(id)).min()
+    }
+
+    /// The time of the last write of timeline `id`, if another store may have later ones.
+    fn unshared_since(&self, id: &str) -> Option<u64> {
+        self.marked(id, Reason::Unshared).next().map(|_| self.last_write(id))
+    }
+
+    /// The markers of timeline `id`, and of any restored cluster that has never made a backup.
+    fn marked(&self, id: &str, reason: Reason) -> impl Iterator<Item = &Marker> {
+        let applies = move |timeline: &str| {
+            timeline == id || (are_related(timeline, id) && !self.has_base(timeline))
+        };
+        self.markers.iter().filter(move |m| m.reason == reason && applies(&m.timeline))
     }
 
     /// The latest time in any timeline.
@@ -85,38 +177,52 @@ impl Catalog {
     }
 
     fn choose(&self, named: Option<&str>, goal: Goal) -> Result<&str> {
-        let ids = self.ids();
-        let is_root = |id: &&str| match (named, self.origin(id)) {
-            (Some(named), _) => *id == named,
-            (None, Some(m)) => m.reason != Reason::Copy || !ids.contains(m.other.as_str()),
-            (None, None) => true,
-        };
-        let mut roots: Vec<&str> = ids.iter().copied().filter(is_root).collect();
-        roots.sort_by_key(|id| (self.origin(id).map(Marker::order), self.start(id)));
-        // The same index can exist in every timeline.
-        let is_index = matches!(goal, Goal::Index(_));
-        if roots.windows(2).any(|pair| is_index || !are_related(pair[0], pair[1])) {
-            return Err(self.ambiguous());
+        let mut timelines = self.timelines();
+        if let Some(named) = named {
+            let found = timelines.iter().find(|timeline| timeline.id == named);
+            return found.map(|timeline| timeline.id).ok_or_else(|| ambiguous(&timelines));
         }
-        if let Goal::Time(time) = goal {
-            roots.truncate(roots.iter().rposition(|id| self.start(id) <= time).unwrap_or(0) + 1);
+        if timelines.windows(2).any(|pair| !are_related(pair[0].id, pair[1].id)) {
+            return Err(ambiguous(&timelines));
         }
-        let last = roots.pop().ok_or_else(|| self.ambiguous())?;
-        let mut earlier = roots.into_iter().flat_map(|id| self.after_moves(id, goal));
-        let candidates = self.after_moves(last, goal);
-        match candidates[..] {
-            [chosen] if earlier.all(|id| self.last_write(id) <= self.end(chosen)) => {
-                match self.hidden_by(chosen).filter(|_| named.is_none()) {
-                    None => Ok(chosen),
-                    Some(other) => Err(not_restored(format_args!(
-                        "{chosen} was restored to an earlier state and has no writes of its own, \
-                         so it may be a drill, and {other} has writes that it lacks. Choose one \
-                         with the cluster option"
-                    ))),
-                }
+        let candidates: Vec<_> = match goal {
+            Goal::Latest => self.current(&timelines),
+            Goal::Time(time) => {
+                let last_begun = timelines.iter().rposition(|timeline| timeline.start <= time);
+                timelines.truncate(last_begun.unwrap_or(0) + 1);
+                self.current(&timelines)
             }
-            _ => Err(self.ambiguous()),
+            // The same index can exist in every timeline.
+            Goal::Index(index) => {
+                let ids = self.ids();
+                let is_shared = |origin: &Marker| {
+                    origin.reason == Reason::Copy
+                        && index <= origin.index
+                        && ids.contains(origin.other.as_str())
+                };
+                timelines.iter().filter(|t| !t.origin.is_some_and(is_shared)).collect()
+            }
+        };
+        let [chosen] = candidates[..] else { return Err(ambiguous(candidates)) };
+        let chosen = chosen.id;
+        match self.hidden_by(chosen) {
+            None => Ok(chosen),
+            Some(other) => Err(not_restored(format_args!(
+                "{chosen} was restored to an earlier state and has no writes of its own, so it may \
+                 be a drill, and {other} has writes that it lacks. {HOW_TO_CHOOSE}"
+            ))),
         }
+    }
+
+    /// Those of `timelines` that none of the others has replaced.
+    fn current<'t, 'a>(&self, timelines: &'t [Timeline<'a>]) -> Vec<&'t Timeline<'a>> {
+        let is_replaced = |earlier| timelines.iter().any(|later| self.replaces(later, earlier));
+        timelines.iter().filter(|timeline| !is_replaced(*timeline)).collect()
+    }
+
+    fn replaces(&self, later: &Timeline<'_>, earlier: &Timeline<'_>) -> bool {
+        later.follows(earlier)
+            && later.claim_of(earlier).is_none_or(|claim| !self.markers.contains(&claim))
     }
 
     /// A timeline with writes that were left out when `id` was restored, unless `id` has written.
@@ -145,46 +251,21 @@ impl Catalog {
         None
     }
 
-    /// The timelines that continue `id` at `goal`: itself, unless its directory was moved.
-    fn after_moves<'a>(&'a self, id: &'a str, goal: Goal) -> Vec<&'a str> {
-        let mut pending = vec![id];
-        let mut visited = BTreeSet::from([id]);
-        let mut ends = Vec::new();
-        while let Some(id) = pending.pop() {
-            let before = pending.len();
-            for copy in self.copies(id) {
-                let has_begun = match goal {
-                    Goal::Latest => true,
-                    Goal::Index(index) => index > copy.index,
-                    Goal::Time(time) => time >= copy.time,
-                };
-                let is_move =
-                    self.last_write(id) == copy.supersedes && !self.markers.contains(&claim(copy));
-                if has_begun && is_move && visited.insert(copy.timeline.as_str()) {
-                    pending.push(copy.timeline.as_str());
-                }
+    /// In the order in which they began.
+    fn timelines(&self) -> Vec<Timeline<'_>> {
+        let summarize = |id| {
+            let own = self.only(id);
+            Timeline {
+                id,
+                origin: self.origin(id),
+                start: self.start(id),
+                last_write: own.end_point().time,
+                last_write_index: own.last_write_index(),
             }
-            if pending.len() == before {
-                ends.push(id);
-            }
-        }
-        ends
-    }
-
-    fn ambiguous(&self) -> Error {
-        let describe = |id: &str| {
-            format!("{id} ({} to {})", timestamp(self.start(id)), timestamp(self.end(id)))
         };
-        let all: Vec<_> = self.ids().into_iter().map(describe).collect();
-        if all.is_empty() {
-            return not_restored(
-                "the store has an archived log, but no full backup to apply it to",
-            );
-        }
-        not_restored(format_args!(
-            "several clusters have backups there; choose one with the cluster option: {}",
-            all.join(", ")
-        ))
+        let mut timelines: Vec<_> = self.ids().into_iter().map(summarize).collect();
+        timelines.sort_by_key(Timeline::order);
+        timelines
     }
 
     fn ids(&self) -> BTreeSet<&str> {
@@ -201,8 +282,8 @@ impl Catalog {
         self.markers.iter().filter(begins).find(|m| m.timeline == id)
     }
 
-    fn copies(&self, id: &str) -> impl Iterator<Item = &Marker> {
-        self.markers.iter().filter(move |m| m.other == id && m.reason == Reason::Copy)
+    fn has_base(&self, id: &str) -> bool {
+        self.names(id).any(|name| name.made().is_some())
     }
 
     fn start(&self, id: &str) -> u64 {
@@ -220,9 +301,13 @@ impl Catalog {
     }
 }
 
-/// The marker with which the original answers the marker of a `copy`.
-fn claim(copy: &Marker) -> Marker {
-    let timeline = copy.other.clone();
-    let other = copy.timeline.clone();
-    Marker { timeline, other, reason: Reason::Original, ..*copy }
+fn ambiguous<'t, 'a: 't>(choices: impl IntoIterator<Item = &'t Timeline<'a>>) -> Error {
+    let choices: Vec<_> = choices.into_iter().map(Timeline::describe).collect();
+    if choices.is_empty() {
+        return not_restored("the store has an archived log, but no full backup to apply it to");
+    }
+    not_restored(format_args!(
+        "the store has these histories: {}. {HOW_TO_CHOOSE}",
+        choices.join("; ")
+    ))
 }

@@ -72,12 +72,23 @@ impl Archive {
         self.list(vec![timeline.to_owned()]).await
     }
 
+    /// The bases of one timeline, which are much quicker to list than its log.
+    pub async fn bases(&self, timeline: &str) -> Result<Catalog> {
+        self.parse(self.store.list_bases(timeline).await?).await
+    }
+
     /// The objects of `timeline` and of all timelines related to it.
     pub async fn family(&self, timeline: &str) -> Result<Catalog> {
-        let mut ids = self.store.clusters().await?;
-        ids.retain(|id| id != timeline && are_related(id, timeline));
+        let mut ids = self.relatives(timeline).await?;
         ids.push(timeline.to_owned());
         self.list(ids).await
+    }
+
+    /// The IDs of the other timelines in the family of `timeline`.
+    pub async fn relatives(&self, timeline: &str) -> Result<Vec<String>> {
+        let mut ids = self.store.clusters().await?;
+        ids.retain(|id| id != timeline && are_related(id, timeline));
+        Ok(ids)
     }
 
     /// The objects of the family of `named`, or of all timelines if the store has no such one.
@@ -98,21 +109,27 @@ impl Archive {
     }
 
     async fn list(&self, timelines: Vec<String>) -> Result<Catalog> {
+        let mut keys = Vec::new();
+        for timeline in timelines {
+            keys.extend(self.store.list(&timeline).await?);
+        }
+        self.parse(keys).await
+    }
+
+    async fn parse(&self, keys: Vec<(String, u64)>) -> Result<Catalog> {
         let mut objects = Vec::new();
         let mut markers = Vec::new();
-        for timeline in timelines {
-            for (key, bytes) in self.store.list(&timeline).await? {
-                let name = match key.split_once('/') {
-                    Some((folder, LATEST)) if is_cluster(folder) => {
-                        let head = self.head(&key).await?;
-                        let name = Header::parse(&head, &key).ok().and_then(|header| header.name());
-                        name.filter(|name| name.cluster == folder)
-                    }
-                    _ => Name::parse(&key),
-                };
-                markers.extend(Marker::parse(&key));
-                objects.extend(name.map(|name| Object { name, key, bytes }));
-            }
+        for (key, bytes) in keys {
+            let name = match key.split_once('/') {
+                Some((folder, LATEST)) if is_cluster(folder) => {
+                    let head = self.head(&key).await?;
+                    let name = Header::parse(&head, &key).ok().and_then(|header| header.name());
+                    name.filter(|name| name.cluster == folder)
+                }
+                _ => Name::parse(&key),
+            };
+            markers.extend(Marker::parse(&key));
+            objects.extend(name.map(|name| Object { name, key, bytes }));
         }
         Ok(Catalog::new(objects, markers))
     }
@@ -134,15 +151,13 @@ impl Archive {
     }
 
     /// The key of the base that a new one in `timeline` would supersede. That is the newest in its
-    /// `catalog`, or else in its family, as after a restore. Unreadable headers are skipped.
+    /// `catalog`, or else one that it inherits, as after a restore. Unreadable headers are skipped.
     pub async fn newest_key(&self, timeline: &str, catalog: &Catalog) -> Result<Option<StoredKey>> {
         if let Some(key) = self.key_of_last(catalog.bases().collect()).await? {
             return Ok(Some(key));
         }
         let family = self.family(timeline).await?;
-        let mut bases: Vec<_> = family.bases().collect();
-        bases.sort_by_key(|base| base.name.made());
-        self.key_of_last(bases).await
+        self.key_of_last(family.inherited_bases(timeline)).await
     }
 
     async fn key_of_last(&self, bases: Vec<&Object>) -> Result<Option<StoredKey>> {
@@ -188,9 +203,17 @@ impl Archive {
     }
 
     pub async fn write_marker(&self, marker: &Marker) -> Result<()> {
-        let key = marker.to_string();
+        self.write_name(&marker.to_string()).await
+    }
+
+    /// Creates an object of which only the name matters.
+    pub async fn write_name(&self, key: &str) -> Result<()> {
         // Some stores treat empty objects as folders.
-        self.store.write(&key, key.clone().into_bytes()).await
+        self.store.write(key, key.as_bytes().to_vec()).await
+    }
+
+    pub async fn has(&self, key: &str) -> Result<bool> {
+        self.store.has(key).await
     }
 
     pub async fn write_segment(

@@ -38,7 +38,7 @@ pub struct RestoreArgs {
     /// Restore to this log index.
     #[arg(long, value_name = "INDEX", requires = "dir")]
     to_index: Option<u64>,
-    /// The cluster ID, if the store has backups of several clusters.
+    /// The ID of the history to restore, if the store has several.
     #[arg(long, value_name = "ID")]
     cluster: Option<String>,
     #[command(flatten)]
@@ -49,7 +49,7 @@ pub struct RestoreArgs {
 pub struct VerifyArgs {
     /// The backup store, or a single backup file.
     url: String,
-    /// The cluster ID, if the store has backups of several clusters.
+    /// The ID of the history to check, if the store has several.
     #[arg(long, value_name = "ID")]
     cluster: Option<String>,
     #[command(flatten)]
@@ -57,7 +57,8 @@ pub struct VerifyArgs {
 }
 
 /// Records the node's backup key as that of its cluster.
-pub fn rotate_key(args: NodeArgs, json: bool) -> Result<(), Failure> {
+pub fn rotate_key(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
+    args.node.stores.backup_allow_new_key = true;
     let rotate = async |node: &Node| Ok(node.rotate_backup_key(None).await?);
     NodeConnection::existing(&args.dir, &args.node)?.once(rotate)?;
     let text = "the cluster has recorded the new key, and its leader will make a full backup with it. \
@@ -117,7 +118,7 @@ fn check_complete(restored: &Restored) -> Result<(), Error> {
     let since = shown(since);
     let message = format!(
         "the backups end at index {} and lack the writes since {since} ({age} s ago), because the \
-         leader had no backups option or another key: see backup_error in the members' status",
+         leader had no backups option, another key or another store: see backup_error in the members' status",
         restored.index
     );
     Err(Error::new(ErrorCode::CorruptionBackup, message))

@@ -190,7 +190,8 @@ impl LocalNode {
                 });
             }
             handle.ended.cancelled().await;
-            handle.queue.take_loss().map_or(Ok(()), Err)
+            let loss = handle.queue.take_loss().or_else(|| handle.core.backups.take_loss());
+            loss.map_or(Ok(()), Err)
         })
     }
 }

@@ -24,6 +24,7 @@ mod stores;
 mod stores_failing;
 mod stores_keys;
 mod stores_servers;
+mod stores_sharing;
 mod stores_timelines;
 #[path = "../support/mod.rs"]
 mod support;

@@ -222,7 +222,8 @@ async fn a_copied_directory_does_not_continue_the_archived_log_of_the_original()
     twin.close().await.unwrap();
     let cluster = listed(dir).await.pop().map(|backup| backup.cluster_id);
     assert_eq!(restored(Restore { cluster, ..Restore::new(url(dir)) }).await.unwrap(), content);
-    assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), contents[0]);
+    let cluster = listed(dir).await.first().map(|backup| backup.cluster_id.clone());
+    assert_eq!(restored(Restore { cluster, ..Restore::new(url(dir)) }).await.unwrap(), contents[0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -242,7 +243,7 @@ async fn a_log_that_is_gone_or_another_key_leads_to_a_new_base() {
     .await;
     node.close().await.unwrap();
     for (bases, key) in [(2, None), (3, Some(KEY.to_owned()))] {
-        let node = open(dir, Backups { key: key.clone(), ..quick(dir) }).await;
+        let node = open(dir, Backups { key: key.clone(), allow_new_key: true, ..quick(dir) }).await;
         if key.is_some() {
             node.rotate_backup_key(None).await.unwrap();
         }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorumlite::{Backups, Config, Node, Restore};
+use quorumlite::{Backups, Config, ErrorCode, Node, Restore};
 
 use crate::stores::{backed_up, objects, open, patient, quick, restored, run, url};
 use crate::support::{eventually, free_address, member};
@@ -14,6 +14,18 @@ const OTHER_KEY: Option<&str> = Some("the key of another cluster");
 /// One more full backup would delete all earlier ones.
 fn backups(dir: &Path, key: Option<&str>) -> Backups {
     Backups { key: key.map(String::from), keep: 1, ..quick(dir) }
+}
+
+/// With these, a node opens whatever key the backups have.
+fn unchecked(dir: &Path, key: Option<&str>) -> Backups {
+    Backups { allow_new_key: true, ..backups(dir, key) }
+}
+
+/// Closes a node whose key may have kept writes out of the backups.
+async fn close_refused(node: &Node) {
+    if let Err(error) = node.close().await {
+        assert_eq!(error.code(), ErrorCode::ConfigBackups, "{error}");
+    }
 }
 
 fn restore(dir: &Path, key: Option<&str>) -> Restore {
@@ -46,7 +58,7 @@ impl Voters {
         ];
         let mut nodes = Vec::new();
         for (config, key) in configs.iter().zip(keys) {
-            nodes.push(Node::open(config.clone().backups(backups(dir, key))).await.unwrap());
+            nodes.push(Node::open(config.clone().backups(unchecked(dir, key))).await.unwrap());
         }
         run(&nodes[0], "CREATE TABLE t(a)").await;
         backed_up(&nodes[0]).await;
@@ -61,13 +73,13 @@ impl Voters {
     }
 
     async fn restart(&mut self, voter: usize, backups: Backups) {
-        self.nodes[voter].close().await.unwrap();
+        close_refused(&self.nodes[voter]).await;
         self.nodes[voter] = Node::open(self.configs[voter].clone().backups(backups)).await.unwrap();
     }
 
     async fn close(self) {
         for node in self.nodes {
-            node.close().await.unwrap();
+            close_refused(&node).await;
         }
     }
 }
@@ -81,7 +93,7 @@ async fn reports_the_key(node: &Node) {
         status.backup_error.filter(|_| status.backup_lag_us > Some(0))
     })
     .await;
-    assert!(error.starts_with("CONFIG_INVALID") && error.contains("backup key"), "{error}");
+    assert!(error.starts_with("CONFIG_BACKUPS") && error.contains("backup key"), "{error}");
     let metrics = node.metrics_text().unwrap();
     let healthy = metrics.lines().find(|line| line.starts_with("quorumlite_backup_healthy"));
     assert!(healthy.unwrap().ends_with(" 0"), "{healthy:?}");
@@ -143,8 +155,13 @@ async fn an_empty_folder_gets_the_key_of_the_majority() {
 
     run(voters.elect(1).await, "INSERT INTO t VALUES (2)").await;
     let content = backed_up(&voters.nodes[1]).await;
+    // n0 still backs up to the first folder.
+    let cluster = Some(voters.nodes[1].status().unwrap().cluster_id);
     voters.close().await;
-    assert_eq!(restored(restore(&empty, KEY)).await.unwrap().hash, content.hash);
+    assert_eq!(
+        restored(Restore { cluster, ..restore(&empty, KEY) }).await.unwrap().hash,
+        content.hash
+    );
 }
 
 async fn until_backup_error(node: &Node, text: Option<&str>) {
@@ -238,7 +255,7 @@ async fn a_return_to_the_old_key_makes_a_full_backup_too() {
 
     let old_keys = OTHER_KEY.map(String::from).into_iter().collect();
     // This node uploads nothing before the rotation.
-    let node = open(dir, backups(&dir.join("elsewhere"), KEY)).await;
+    let node = open(dir, unchecked(&dir.join("elsewhere"), KEY)).await;
     node.rotate_backup_key(None).await.unwrap();
     node.close().await.unwrap();
     let node = open(dir, Backups { old_keys, ..backups(dir, KEY) }).await;
@@ -259,14 +276,14 @@ async fn encryption_stops_only_in_another_store() {
     node.close().await.unwrap();
 
     let plain = dir.join("plain");
-    let node = open(dir, backups(&plain, None)).await;
+    let node = open(dir, unchecked(&plain, None)).await;
     until_backup_error(&node, Some("not the one of the last rotation")).await;
     node.rotate_backup_key(None).await.unwrap();
     until_restored_by(None, &plain, &node).await;
     node.close().await.unwrap();
-    let node = open(dir, backups(dir, None)).await;
+    let node = open(dir, unchecked(dir, None)).await;
     until_backup_error(&node, Some("the backups are encrypted")).await;
-    node.close().await.unwrap();
+    close_refused(&node).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -281,15 +298,15 @@ async fn a_restored_cluster_without_the_key_adds_nothing_and_a_restore_says_so()
 
     let address = free_address();
     let first = member(dir, "n0", &address, &[]).restore(restore(dir, KEY));
-    let first = Node::open(first.backups(backups(dir, None))).await.unwrap();
-    let second = member(dir, "n1", &free_address(), &[&address]).backups(backups(dir, None));
+    let first = Node::open(first.backups(unchecked(dir, None))).await.unwrap();
+    let second = member(dir, "n1", &free_address(), &[&address]).backups(unchecked(dir, None));
     let second = Node::open(second).await.unwrap();
     run(&first, "INSERT INTO t VALUES (1)").await;
     reports_the_key(&first).await;
     eventually("a marker", || async { objects(dir, "timeline-missing").pop() }).await;
     // A closing member makes the first backup of an empty folder.
-    second.close().await.unwrap();
-    first.close().await.unwrap();
+    close_refused(&second).await;
+    close_refused(&first).await;
     assert_eq!(stored_data(dir), before);
 
     let copy = Node::open(patient(":memory:").restore(restore(dir, KEY))).await.unwrap();
@@ -304,7 +321,7 @@ async fn a_key_that_all_voters_have_is_not_used_without_a_rotation() {
         let dir = dir.path();
         let mut voters = Voters::start(dir, [old_key; 3]).await;
         for voter in 0..3 {
-            voters.restart(voter, backups(dir, OTHER_KEY)).await;
+            voters.restart(voter, unchecked(dir, OTHER_KEY)).await;
         }
         let before = stored_data(dir);
         run(voters.elect(2).await, "INSERT INTO t VALUES (1)").await;
@@ -332,10 +349,12 @@ async fn a_retired_key_is_not_used_even_before_the_next_full_backup() {
     node.close().await.unwrap();
 
     let before = stored_data(dir);
-    let node = open(dir, backups(dir, KEY)).await;
+    let refused = Node::open(patient(dir.join("node")).backups(backups(dir, KEY))).await;
+    assert_eq!(refused.unwrap_err().code(), ErrorCode::ConfigBackups);
+    let node = open(dir, unchecked(dir, KEY)).await;
     run(&node, "INSERT INTO t VALUES (1)").await;
     until_backup_error(&node, Some("not the one of the last rotation")).await;
-    node.close().await.unwrap();
+    close_refused(&node).await;
     assert_eq!(stored_data(dir), before);
 
     let node = open(dir, rotating(dir)).await;
@@ -350,7 +369,7 @@ async fn a_restored_cluster_does_not_return_to_the_key_of_that_time() {
     let node = open(dir, quick(dir)).await;
     backed_up(&node).await;
     node.close().await.unwrap();
-    let node = open(dir, Backups { keep: 9, ..backups(dir, KEY) }).await;
+    let node = open(dir, Backups { keep: 9, ..unchecked(dir, KEY) }).await;
     node.rotate_backup_key(None).await.unwrap();
     run(&node, "CREATE TABLE t(a)").await;
     let before = backed_up(&node).await;
@@ -401,10 +420,10 @@ async fn a_standalone_node_that_lacks_its_key_uploads_nothing() {
         if recovers {
             quorumlite::recover_lost_quorum(dir.join("node")).unwrap();
         }
-        let node = open(dir, backups(dir, None)).await;
+        let node = open(dir, unchecked(dir, None)).await;
         run(&node, "INSERT INTO t VALUES (1)").await;
         reports_the_key(&node).await;
-        node.close().await.unwrap();
+        close_refused(&node).await;
         assert_eq!(stored_data(dir), before);
     }
 }
@@ -414,7 +433,7 @@ async fn the_only_voter_does_not_overrule_the_key_of_a_learner() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let address = free_address();
-    let config = |key| member(dir, "n0", &address, &[]).backups(backups(dir, key));
+    let config = |key| member(dir, "n0", &address, &[]).backups(unchecked(dir, key));
     let voter = Node::open(config(KEY)).await.unwrap();
     let learner = member(dir, "n1", &free_address(), &[&address]).backups(backups(dir, KEY));
     let learner = Node::open(learner).await.unwrap();
@@ -429,6 +448,74 @@ async fn the_only_voter_does_not_overrule_the_key_of_a_learner() {
     let refused = voter.rotate_backup_key(None).await.unwrap_err();
     assert!(refused.message().contains("n1 differs"), "{refused}");
     assert_eq!(objects(dir, "base-"), before);
-    voter.close().await.unwrap();
+    close_refused(&voter).await;
     learner.close().await.unwrap();
+}
+
+/// The key is changed, removed or added.
+const MISTAKES: [(Option<&str>, Option<&str>); 3] = [(KEY, OTHER_KEY), (KEY, None), (None, KEY)];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_the_wrong_key_does_not_open() {
+    for (key, wrong_key) in MISTAKES {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let node = open(dir, backups(dir, key)).await;
+        run(&node, "CREATE TABLE t(a)").await;
+        backed_up(&node).await;
+        node.close().await.unwrap();
+        let before = objects(dir, "");
+
+        let config = patient(dir.join("node")).backups(backups(dir, wrong_key));
+        let refused = Node::open(config).await.unwrap_err();
+        assert_eq!(refused.code(), ErrorCode::ConfigBackups, "{refused}");
+        let way_out =
+            if wrong_key.is_some() { "rotate_backup_key" } else { "start it with the key" };
+        assert!(refused.message().contains(way_out), "{refused}");
+        assert_eq!(objects(dir, ""), before);
+
+        let node = open(dir, backups(dir, key)).await;
+        run(&node, "INSERT INTO t VALUES (1)").await;
+        until_restored_by(key, dir, &node).await;
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_the_wrong_key_does_not_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let mut voters = Voters::start(dir, [KEY; 3]).await;
+    voters.nodes[2].close().await.unwrap();
+    let refused = Node::open(voters.configs[2].clone().backups(backups(dir, OTHER_KEY))).await;
+    assert_eq!(refused.unwrap_err().code(), ErrorCode::ConfigBackups);
+    voters.restart(2, rotating(dir)).await;
+    voters.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_key_that_is_found_late_fails_close_and_marks_the_backups() {
+    for (key, wrong_key) in MISTAKES {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let node = open(dir, backups(dir, key)).await;
+        run(&node, "CREATE TABLE t(a)").await;
+        backed_up(&node).await;
+        node.close().await.unwrap();
+
+        std::fs::rename(url(dir), dir.join("away")).unwrap();
+        std::fs::write(url(dir), "no folder").unwrap();
+        let node = open(dir, backups(dir, wrong_key)).await;
+        run(&node, "INSERT INTO t VALUES (1)").await;
+        until_backup_error(&node, Some("BACKUP_FAILED")).await;
+        // The node retries only after a pause.
+        std::fs::remove_file(url(dir)).unwrap();
+        std::fs::rename(dir.join("away"), url(dir)).unwrap();
+        assert_eq!(node.close().await.unwrap_err().code(), ErrorCode::ConfigBackups);
+        node.close().await.unwrap();
+
+        let copy = Node::open(patient(":memory:").restore(restore(dir, key))).await.unwrap();
+        assert!(copy.restored().unwrap().unwrap().missing_since.is_some());
+        copy.close().await.unwrap();
+    }
 }

@@ -1,5 +1,7 @@
 //! Automatic backups and restoring them.
 
+use std::path::Path;
+use std::process::Command;
 use std::time::Instant;
 
 use jiff::Timestamp;
@@ -7,7 +9,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::commands::{json, on};
-use super::serve::{Served, free_address, status_when};
+use super::serve::{Served, free_address, member, status_when};
 use super::{ask, outcome, quorumlite, run};
 
 #[test]
@@ -258,4 +260,98 @@ fn backups_are_encrypted_with_the_keys_from_the_environment() {
     succeeds(&[NEW, OLD], "rotate-backup-key node --backups store");
     until_restored_by(&[NEW, OLD]);
     fails(&[NEW, OLD], "rotate-backup-key node --backups store", "already use the key");
+}
+
+/// Runs a command in `home`, with the backup `key`.
+fn say_in(home: &Path, key: &str, arguments: &str, input: &str) -> (Option<i32>, String, String) {
+    let mut command = quorumlite(arguments);
+    command.current_dir(home).env("QUORUMLITE_BACKUP_KEY", key);
+    outcome(&run(command, input))
+}
+
+const KEY: &str = "the first key of the backups";
+
+/// Runs `sql` in the standalone node `name`, until the store has it.
+fn write_and_back_up(home: &Path, name: &str, sql: &str) {
+    let mut command = quorumlite(&format!("serve --json {name} --backups store"));
+    command.current_dir(home).env("QUORUMLITE_BACKUP_KEY", KEY);
+    let mut served = Served::spawn(command);
+    served.wait_for("ready");
+    ask(&home.join(name), sql);
+    status_when(&home.join(name), |status| {
+        status["backup_index"].as_u64() >= status["applied_index"].as_u64()
+    });
+    assert_eq!(served.end(Signal::SIGTERM), Some(0));
+}
+
+#[test]
+fn a_wrong_key_stops_a_command_or_fails_health_and_verify() {
+    const WRONG: &str = "a key that was set by mistake";
+    let home = tempfile::tempdir().expect("a directory");
+    let home = home.path();
+    write_and_back_up(home, "node", "CREATE TABLE t(a)");
+    let (status, _, err) = say_in(home, WRONG, "status node --backups store", "");
+    assert!(status == Some(2) && err.contains("CONFIG_BACKUPS"), "{err}");
+
+    let mut command = quorumlite("serve --json node --backups store --backup-allow-new-key");
+    command.current_dir(home).env("QUORUMLITE_BACKUP_KEY", WRONG);
+    let mut served = Served::spawn(command);
+    served.wait_for("ready");
+    let node = home.join("node");
+    ask(&node, "INSERT INTO t VALUES (1)");
+    status_when(&node, |_| say_in(home, KEY, "verify store", "").0 == Some(4));
+    let (status, _, err) = say_in(home, WRONG, "health node", "");
+    assert!(status != Some(0) && err.contains("CONFIG_BACKUPS"), "{err}");
+
+    assert_eq!(say_in(home, WRONG, "rotate-backup-key node", "").0, Some(0));
+    status_when(&node, |_| say_in(home, WRONG, "verify store", "").0 == Some(0));
+    status_when(&node, |_| say_in(home, WRONG, "health node", "").0 == Some(0));
+}
+
+#[test]
+fn every_command_can_choose_between_a_test_copy_and_its_original() {
+    let home = tempfile::tempdir().expect("a directory");
+    let home = home.path();
+    let say = |arguments: &str, input: &str| say_in(home, KEY, arguments, input);
+    write_and_back_up(home, "node", "CREATE TABLE t AS SELECT 1 AS a");
+    let copied = Command::new("cp").args(["-a", "node", "test"]).current_dir(home).status();
+    assert!(copied.expect("cp").success());
+    write_and_back_up(home, "test", "UPDATE t SET a = 2");
+
+    let id = json(on("status --json", &home.join("node"), ""))["cluster_id"].take();
+    let id = id.as_str().expect("an ID");
+    for refused in ["restore store a", "verify store", "shell a --restore store"] {
+        let (status, _, err) = say(refused, "");
+        let is_listed = err.contains(&format!("{id} (an original")) && err.contains("a copy of");
+        assert!(status == Some(2) && is_listed, "{refused}: {err}");
+    }
+    assert_eq!(say(&format!("verify store --cluster {id}"), "").0, Some(0));
+    let chosen = format!("shell a --restore store --restore-cluster {id}");
+    assert_eq!(say(&chosen, "SELECT a FROM t;").1, "1\n");
+}
+
+/// Each process resolves this path in its own working directory, as if it were on its own machine.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_member_whose_folder_is_its_own_does_not_start() {
+    let home = tempfile::tempdir().expect("a directory");
+    let first = free_address();
+    let serve = |name: &str, machine: &str, network: &str| {
+        let options = format!("--node-id {name} {network} --backups /proc/self/cwd/store");
+        let mut command = member("serve --json", &home.path().join(name), &options);
+        std::fs::create_dir_all(home.path().join(machine)).expect("a folder");
+        command.current_dir(home.path().join(machine));
+        command
+    };
+    let mut n1 = Served::spawn(serve("n1", "one", &format!("--listen {first}")));
+    n1.wait_for("ready");
+    let joins = format!("--listen {} --join {first}", free_address());
+    let (status, _, err) = outcome(&run(serve("n2", "two", &joins), ""));
+    assert!(status == Some(2) && err.contains("does not share the backup folder of n1"), "{err}");
+    assert_ne!(outcome(&run(on("verify", &home.path().join("two/store"), ""), "")).0, Some(0));
+
+    let mut n2 = Served::spawn(serve("n2", "one", &joins));
+    n2.wait_for("ready");
+    let verify = || outcome(&run(on("verify", &home.path().join("one/store"), ""), "")).0;
+    status_when(&home.path().join("n1"), |_| verify() == Some(0));
 }

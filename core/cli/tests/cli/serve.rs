@@ -13,7 +13,7 @@ use super::commands::{json, on};
 use super::{Lines, TEST_TIMEOUT, ask, end, outcome, quorumlite, run};
 
 /// A command for the member in `dir`.
-fn member(command: &str, dir: &Path, options: &str) -> Command {
+pub fn member(command: &str, dir: &Path, options: &str) -> Command {
     let mut command = quorumlite(command);
     command.arg(dir).args(["--timeout", "60"]).args(options.split(' '));
     command.env("QUORUMLITE_SECRET", "a secret for tests");

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tracing::Instrument;
 
 use super::service::{Work, task_failed};
+use super::sharing;
 use super::writer::{BackupWriter, clash};
 
 /// The time between checks is this many times that between two uploads of the log, up to
@@ -87,21 +88,19 @@ impl Check {
 /// missing, or if the timeline has a write that this standalone node lacks.
 ///
 /// It also looks at the related timelines, and reports another directory whose backups affect a
-/// restore of this one. For each copy of this directory it writes a **claim**: a marker which says
-/// that the original still runs, so that the copy is not restored in its place.
+/// restore of this one.
 async fn check(writer: &BackupWriter, end: Option<Point>) -> Result<Verdict> {
     let BackupWriter { backups, archive, timeline, .. } = writer;
-    let family = archive.family(timeline).await?;
+    let mut family = archive.family(timeline).await?;
     let own = family.only(timeline);
     if backups.is_standalone() && writer.last_shared_write(&own).await?.is_none() {
         return Ok(Verdict::Resync);
     }
-    for claim in family.missing_claims(timeline) {
-        archive.write_marker(&claim).await?;
-    }
+    writer.claim(&mut family).await?;
+    let unshared = sharing::review_marker(backups, archive, &own).await?;
     let id = timeline.clone();
     let problem = backups.run_blocking(move || Ok(family.clash(&id))).await?;
-    backups.report(Work::Check, problem.map(clash));
+    backups.report(Work::Check, problem.map(clash).or(unshared));
     let Some(end) = end else { return Ok(Verdict::Continue) };
     let chain = own.chain_to(end);
     if chain.is_empty() {

@@ -13,19 +13,21 @@
 
 use std::time::Instant;
 
-use quorumlite_archive::{Archive, Catalog, Name, StoredKey, fingerprint};
+use quorumlite_archive::{Archive, Catalog, Keys, Name, StoredKey, fingerprint};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::role::Role;
 use quorumlite_consensus::not_ready;
+use quorumlite_system::proto::KeyRotation;
 use quorumlite_system::{Action, BACKUP_KEY_FEATURE_VERSION};
 
-use super::service::BackupService;
+use super::service::{BackupService, refusal};
 use super::writer::{BackupWriter, ChosenKey};
 use crate::routing::Caller;
 use crate::writes::Writes;
 
 const HOW_TO_ROTATE: &str = "call rotate_backup_key() or run `quorumlite rotate-backup-key DIR`";
+const ALLOW_NEW_KEY: &str = "set allow_new_key or --backup-allow-new-key";
 
 /// How the keys of the voters compare with this node's.
 #[derive(Default)]
@@ -95,12 +97,16 @@ impl BackupWriter {
     /// Chooses the key with which this node adds to `timeline`, which `catalog` lists.
     ///
     /// # Errors
-    /// `CONFIG_INVALID` if this node may neither add to it nor delete from it; store errors.
+    /// `CONFIG_BACKUPS` if this node may neither add to it nor delete from it; store errors.
     pub(super) async fn choose_key(&mut self, timeline: &str, catalog: &Catalog) -> Result<()> {
         let newest = self.archive.newest_key(timeline, catalog).await?;
         let rotation = self.backups.consensus.system_database().key_rotation();
-        let recorded = rotation.as_ref().map(|rotation| rotation.fingerprint.as_str());
-        let chosen = self.find_key(newest, recorded).await;
+        let chosen = match self.backups.required_key(&self.archive.keys, newest, rotation.as_ref())
+        {
+            Some(required) => required,
+            None => self.first_key().await,
+        };
+        self.backups.progress.lock().key_refusal = chosen.as_ref().err().cloned();
         // The status shows how old the backups are.
         let key = chosen.inspect_err(|_| self.backups.progress.lock().set_from(catalog))?;
         self.key = ChosenKey { key, rotation };
@@ -114,49 +120,12 @@ impl BackupWriter {
         key == self.key.key.as_deref() && base.to.index >= rotated_at
     }
 
-    async fn find_key(
-        &self,
-        newest: Option<StoredKey>,
-        recorded: Option<&str>,
-    ) -> Result<Option<String>> {
-        let me = self.backups.replica.node_id();
-        let keys = &self.archive.keys;
-        let wrong_key = |reason: &str| {
-            Error::invalid(format!(
-                "nothing is backed up, because the backup key of {me} {reason}. Restart {me} with \
-                 the cluster's key, as key or in old_keys. If you want to change the key, give it \
-                 to all members, and {HOW_TO_ROTATE}"
-            ))
-        };
-        match (recorded, newest) {
-            (_, Some(StoredKey::Unknown)) if keys.newest().is_none() => {
-                Err(Error::invalid(format!(
-                    "the backups are encrypted and {me} has no backup key, so nothing is backed \
-                     up: restart {me} with the key. To stop encrypting, give all voters another url"
-                )))
-            }
-            (Some(recorded), _) => match keys.all().find(|key| fingerprint(*key) == recorded) {
-                Some(key) => Ok(key.map(str::to_owned)),
-                None => Err(wrong_key("is not the one of the last rotation")),
-            },
-            (None, Some(StoredKey::Known(key))) => Ok(key),
-            (None, Some(StoredKey::Unknown)) => {
-                Err(wrong_key("does not fit the newest full backup, or that is damaged"))
-            }
-            (None, Some(StoredKey::Unencrypted)) => Err(Error::invalid(format!(
-                "nothing is backed up, because {me} has a backup key and the backups are not \
-                 encrypted. To encrypt them, give the key to all members, and {HOW_TO_ROTATE}"
-            ))),
-            (None, None) => self.first_key().await,
-        }
-    }
-
     async fn first_key(&self) -> Result<Option<String>> {
         let voters = Voters::poll(&self.backups).await;
         if voters.allow_first_key(self.backups.closing.ended()) {
             return Ok(self.options.key.clone());
         }
-        Err(Error::invalid(format!(
+        Err(refusal(format!(
             "the backup key of {} is not known to be the cluster's ({}), so nothing is backed \
              up: transfer the leadership to another voter, and give all members the same key",
             self.backups.replica.node_id(),
@@ -178,6 +147,45 @@ impl BackupWriter {
 }
 
 impl BackupService {
+    /// The one of `keys` that the `newest` backup or the last `rotation` requires, or why this node
+    /// must not write. `None` if there is neither.
+    pub(super) fn required_key(
+        &self,
+        keys: &Keys,
+        newest: Option<StoredKey>,
+        rotation: Option<&KeyRotation>,
+    ) -> Option<Result<Option<String>>> {
+        let me = self.replica.node_id();
+        let wrong_key = |reason: &str| {
+            refusal(format!(
+                "{me} cannot back up, because its backup key {reason}. Start it with the right key. \
+                 To change the key, give all members the new one as key and the current one in \
+                 old_keys (or if that is lost, {ALLOW_NEW_KEY}), and {HOW_TO_ROTATE}"
+            ))
+        };
+        Some(match (rotation, newest) {
+            (_, Some(StoredKey::Unknown)) if keys.newest().is_none() => Err(refusal(format!(
+                "{me} cannot back up, because the backups are encrypted and it has no backup key: \
+                 start it with the key. To stop encrypting, give all voters another url"
+            ))),
+            (Some(rotation), _) => keys
+                .all()
+                .find(|key| fingerprint(*key) == rotation.fingerprint)
+                .map(|key| key.map(str::to_owned))
+                .ok_or_else(|| wrong_key("is not the one of the last rotation")),
+            (None, Some(StoredKey::Known(key))) => Ok(key),
+            (None, Some(StoredKey::Unknown)) => {
+                Err(wrong_key("does not fit the newest full backup, or that is damaged"))
+            }
+            (None, Some(StoredKey::Unencrypted)) => Err(refusal(format!(
+                "{me} cannot back up, because it has a backup key and the backups are not \
+                 encrypted. To encrypt them, give all members the key, {ALLOW_NEW_KEY}, and \
+                 {HOW_TO_ROTATE}"
+            ))),
+            (None, None) => return None,
+        })
+    }
+
     /// See `Node::rotate_backup_key`. Returns the log index of the rotation.
     pub async fn rotate_key(&self, writes: &Writes, deadline: Instant) -> Result<u64> {
         let checked = env::timeout_at(deadline, self.check_new_key()).await.map_err(|_| {
@@ -231,7 +239,7 @@ impl BackupService {
             return Ok(rotation.fingerprint == fingerprint(key));
         }
         let timeline = self.timeline();
-        let newest = archive.newest_key(&timeline, &archive.catalog(&timeline).await?).await?;
+        let newest = archive.newest_key(&timeline, &archive.bases(&timeline).await?).await?;
         Ok(newest == Some(StoredKey::Known(key.map(str::to_owned))))
     }
 }

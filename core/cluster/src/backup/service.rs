@@ -15,11 +15,13 @@ use tokio_util::task::TaskTracker;
 use crate::peers::Peers;
 use crate::proto::BackupReport;
 use crate::replica::Replica;
-use quorumlite_archive::{Archive, Backups, Catalog, StoredBackup};
+use quorumlite_archive::{Archive, Backups, Catalog, Marker, StoredBackup};
 use quorumlite_consensus::Consensus;
 
 /// How long shutdown waits for the final upload.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long opening and closing wait for a check of the store, which may be unreachable.
+pub(super) const STORE_WAIT: Duration = Duration::from_secs(2);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// Each attempt at a full backup copies the database.
 const BASE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
@@ -33,6 +35,8 @@ pub struct BackupService {
     /// The store, from the start of automatic backups until shutdown.
     pub(super) destination: Mutex<Option<Destination>>,
     pub(super) progress: Mutex<Progress>,
+    /// This node's probe, once it is in the store: see [`sharing`](super::sharing).
+    pub(super) probe: Mutex<Option<(Arc<Archive>, String)>>,
     /// Requests a final upload.
     pub(super) closing: Cancel,
     /// Aborts all backup work.
@@ -50,12 +54,16 @@ pub(super) struct Progress {
     pub base_time: u64,
     /// The index and time of the oldest write that the store lacks.
     pub unarchived: Option<(u64, u64)>,
-    /// Whether the last attempt has found no key with which this node may write.
+    /// Why the last attempt has found no key with which this node may write.
+    pub key_refusal: Option<Error>,
+    /// Whether that leaves writes out of the timeline, as it does unless this is a copy.
     pub lacks_key: bool,
     /// The log up to this index was searched for such a write.
     searched: u64,
+    /// The index of the last write that was marked as missing.
+    marked: u64,
     /// The last error of each kind of [`Work`].
-    errors: [Option<String>; 4],
+    errors: [Option<Error>; 5],
 }
 
 impl Progress {
@@ -84,6 +92,7 @@ pub(super) enum Work {
     Base,
     Check,
     Rotation,
+    Sharing,
 }
 
 /// When one kind of work may be tried again.
@@ -106,13 +115,17 @@ impl Retries {
         }
         let text = describe(error);
         let backoff = match self.work {
-            Work::Log | Work::Check | Work::Rotation => BACKOFF,
+            Work::Log | Work::Check | Work::Rotation | Work::Sharing => BACKOFF,
             Work::Base => BASE_BACKOFF,
         };
         let pause = backoff.pause(self.failures);
         let again = pause.as_secs();
-        tracing::warn!(error = text, again, "a backup has failed");
-        backups.progress.lock().errors[self.work as usize] = Some(text.clone());
+        if is_refusal(error) {
+            tracing::error!(error = text, "nothing is backed up");
+        } else {
+            tracing::warn!(error = text, again, "a backup has failed");
+        }
+        backups.progress.lock().errors[self.work as usize] = Some(error.clone());
         let message = format!("a backup has failed and will be retried in {again} s: {text}");
         backups
             .events
@@ -136,6 +149,7 @@ impl BackupService {
             events,
             destination: Mutex::default(),
             progress: Mutex::default(),
+            probe: Mutex::default(),
             closing: Cancel::default(),
             cancel: Cancel::default(),
             tasks: TaskTracker::new(),
@@ -166,13 +180,15 @@ impl BackupService {
             describe(&Error::invalid(message))
         });
         let now = self.now();
+        let probe = self.probe.lock().as_ref().map(|(_, name)| name.clone());
         let progress = self.progress.lock();
+        let gravest = progress.errors.iter().flatten().min_by_key(|error| !is_refusal(error));
         Some(BackupReport {
             index: progress.index,
             base_time: progress.base_time,
             lag_us: progress.unarchived.map_or(0, |(_, time)| now.saturating_sub(time)),
-            error: stalled.or_else(|| progress.errors.iter().flatten().next().cloned()),
-            probe: None,
+            error: stalled.or_else(|| gravest.map(describe)),
+            probe,
         })
     }
 
@@ -260,20 +276,40 @@ impl BackupService {
         Ok(())
     }
 
+    /// Marks the oldest write that the store lacks there, where a restore finds it.
+    pub(super) async fn mark_missing(&self) -> Result<()> {
+        let Some((archive, _)) = self.destination.lock().clone() else { return Ok(()) };
+        self.note_unarchived().await?;
+        let missing = {
+            let progress = self.progress.lock();
+            progress.unarchived.filter(|(index, _)| *index != progress.marked)
+        };
+        if let Some((index, time)) = missing {
+            archive.write_marker(&Marker::missing(self.timeline(), index, time)).await?;
+            self.progress.lock().marked = index;
+        }
+        Ok(())
+    }
+
     pub(super) fn reaches(&self, index: u64) {
         self.progress.lock().reaches(index);
     }
 
     /// Sets or clears a problem without delaying any work. A new problem causes an event.
     pub(super) fn report(&self, work: Work, problem: Option<Error>) {
-        let text = problem.as_ref().map(describe);
         let before =
-            std::mem::replace(&mut self.progress.lock().errors[work as usize], text.clone());
-        if let Some(text) = text.filter(|text| Some(text) != before.as_ref()) {
-            tracing::warn!(error = text, "automatic backups have a problem");
-            self.events
-                .send(Event::new(EventKind::BackupFailed, text).about(self.replica.node_id()));
+            std::mem::replace(&mut self.progress.lock().errors[work as usize], problem.clone());
+        let Some(problem) = problem else { return };
+        let text = describe(&problem);
+        if before.is_some_and(|before| describe(&before) == text) {
+            return;
         }
+        if is_refusal(&problem) {
+            tracing::error!(error = text, "the backups cannot be relied on");
+        } else {
+            tracing::warn!(error = text, "automatic backups have a problem");
+        }
+        self.events.send(Event::new(EventKind::BackupFailed, text).about(self.replica.node_id()));
     }
 
     /// Attempts a final upload within a timeout, then stops all tasks.
@@ -286,7 +322,34 @@ impl BackupService {
         self.cancel.close();
         self.tasks.wait().await;
         *self.destination.lock() = None;
+        let is_refused = self.progress.lock().key_refusal.is_some();
+        if is_refused && let Err(error) = self.note_unarchived().await {
+            tracing::debug!(%error, "cannot find the writes that the backups lack");
+        }
+        let probe = self.probe.lock().take();
+        if let Some((archive, name)) = probe
+            && !matches!(env::timeout(STORE_WAIT, archive.remove(&[name])).await, Ok(Ok(())))
+        {
+            tracing::debug!("cannot remove this node's probe from the backups");
+        }
     }
+
+    /// Once after shutdown, the error if this node's key has kept writes out of the backups.
+    pub fn take_loss(&self) -> Option<Error> {
+        let mut progress = self.progress.lock();
+        let is_lost = self.cancel.ended() && progress.unarchived.is_some();
+        let refusal = progress.key_refusal.take_if(|_| is_lost)?;
+        Some(refusal.context("the node has closed with writes that are not backed up"))
+    }
+}
+
+/// The error for options with which the backups cannot be complete, however often they are retried.
+pub(super) fn refusal(message: String) -> Error {
+    Error::new(ErrorCode::ConfigBackups, message)
+}
+
+fn is_refusal(error: &Error) -> bool {
+    error.code() == ErrorCode::ConfigBackups
 }
 
 /// Validates the options before the node opens. Sends no request.

@@ -19,7 +19,8 @@ use tokio::task::JoinHandle;
 use tracing::Instrument;
 
 use super::check::{Check, Verdict};
-use super::service::{BackupService, Destination, Retries, Work, task_failed};
+use super::service::{BackupService, Destination, Retries, STORE_WAIT, Work, task_failed};
+use super::sharing;
 use super::writer::{BackupWriter, ChosenKey};
 use quorumlite_archive::{Archive, Backups, Kind, Name, Point, StoredKey};
 use quorumlite_base::random::random_u64;
@@ -115,16 +116,32 @@ impl Shipper {
                 // The lag grows between attempts too. The next one reports any error.
                 _ = backups.note_unarchived().await;
             }
+            let lacks_key = backups.progress.lock().lacks_key;
+            if lacks_key
+                && backups.consensus.leadership.is_leader()
+                && let Err(error) = backups.cancel.unless(backups.mark_missing()).await
+            {
+                tracing::debug!(%error, "cannot mark the backups as incomplete");
+            }
             if is_last {
                 break;
             }
             self.pause(POLL_INTERVAL).await;
         }
-        if backups.consensus.failure().is_none() && !backups.is_standalone() {
-            let is_recent = self.has_base && env::since(self.last_led) < TIP_LIFETIME;
-            let flushed = self.writer.flush(self.tip.filter(|_| is_recent));
+        if backups.consensus.failure().is_some() {
+            return;
+        }
+        let has_just_led = self.writer.epoch != 0 && env::since(self.last_led) < TIP_LIFETIME;
+        if !backups.is_standalone() {
+            let flushed = self.writer.flush(self.tip.filter(|_| has_just_led && self.has_base));
             if let Err(error) = backups.cancel.unless(flushed).await {
                 tracing::warn!(%error, "the node closed before it could back up its last writes");
+            }
+        }
+        if has_just_led {
+            let claimed = backups.cancel.unless(self.writer.claim_at_close());
+            if !matches!(env::timeout(STORE_WAIT, claimed).await, Ok(Ok(()))) {
+                tracing::debug!("cannot look for restored copies in the backups");
             }
         }
     }
@@ -409,6 +426,9 @@ pub(crate) fn start(backups: &Arc<BackupService>, prepared: Option<Destination>)
     let backups = backups.clone();
     let opened_at = backups.consensus.system_database().applied_index();
     *backups.destination.lock() = Some((archive.clone(), options.clone()));
+    if backups.replica.server.is_some() {
+        sharing::start(&backups, Check::interval(&options));
+    }
     let tasks = backups.tasks.clone();
     let task = async move {
         let mut panics = Retries::new(Work::Log);

@@ -1,8 +1,8 @@
 //! Chooses the folder that a leader writes.
 //!
 //! Members share the folder of their cluster, because Raft gives them one history. A standalone
-//! directory can be copied, so it leaves its folder if its files are new or its log lacks a write
-//! that the folder has.
+//! directory can be copied, so it leaves its folder if it is a copy or its log lacks a write that
+//! the folder has.
 
 use quorumlite_base::error::{ErrorCode, Result};
 
@@ -19,11 +19,12 @@ impl BackupWriter {
         let backups = self.backups.clone();
         let dir = backups.replica.identity.path()?;
         let cluster = backups.replica.identity.cluster_hex();
-        let load =
-            move || Ok((TimelineFile::load(&dir, cluster)?, TimelineFile::identity_of(&dir)));
-        let (stored, writer) = self.backups.run_blocking(load).await?;
-        let is_copy = !stored.writer.is_empty() && stored.writer != writer;
-        let mut file = TimelineFile { writer, ..stored.clone() };
+        let load = move || {
+            let stored = TimelineFile::load(&dir, cluster)?;
+            let file = stored.written_by(&dir);
+            Ok((stored.has_other_writer_than(&file), stored, file))
+        };
+        let (is_copy, stored, mut file) = self.backups.run_blocking(load).await?;
         let is_standalone = backups.is_standalone();
         file.origin.take_if(|origin| !is_standalone && origin.reason == Reason::Copy);
         backups.progress.lock().timeline = Some(file.timeline().to_owned());
@@ -31,15 +32,15 @@ impl BackupWriter {
         self.confirm().await?;
         let chosen = self.choose_key(file.timeline(), &catalog).await;
         // The writes of a copy are not missing from the original's backups.
-        let is_refused = chosen.as_ref().is_err_and(|e| e.code() == ErrorCode::ConfigInvalid);
+        let is_refused = chosen.as_ref().is_err_and(|e| e.code() == ErrorCode::ConfigBackups);
         backups.progress.lock().lacks_key = is_refused && !(is_standalone && is_copy);
         chosen?;
         let shared = self.last_shared_write(&catalog).await?;
         if is_standalone && (is_copy || shared.is_none()) {
-            let origin = self.fork(file.timeline(), &catalog, shared, opened_at).await?;
+            let origin = self.fork(file.timeline(), &catalog, shared, is_copy, opened_at).await?;
             let Some(origin) = origin else { return Ok(None) };
-            tracing::warn!(%origin, "this directory was copied or moved: its backups go to a new \
-                                     folder");
+            tracing::warn!(%origin, "this directory or its original is a copy: its backups go to a \
+                                     new folder, and a restore must choose one");
             catalog = catalog.only(&origin.timeline);
             file.origin = Some(origin);
             self.save(&file).await?;
@@ -58,35 +59,39 @@ impl BackupWriter {
         Ok(Some(catalog))
     }
 
-    /// The marker of a new timeline, unless `parent` still restores all of this node's writes.
+    /// The marker of a new timeline, unless this is a copy without a write of its own. The writer of
+    /// `parent` always needs one: an undetected copy has written there, and would be restored.
     async fn fork(
         &self,
         parent: &str,
         catalog: &Catalog,
         shared: Option<u64>,
+        is_copy: bool,
         opened_at: u64,
     ) -> Result<Option<Marker>> {
         let end = catalog.end_point();
-        let problem = format!("this directory is a copy, and lacks writes that {parent} has");
+        let problem = format!("another directory has written to {parent}, and this one lacks that");
         self.backups.report(Work::Check, shared.is_none().then(|| clash(problem)));
         let first_write =
             self.backups.write_after(shared.map_or(opened_at, |at| at.min(opened_at))).await?;
-        if first_write.is_none()
+        if is_copy
+            && first_write.is_none()
             && let Some(base) = catalog.chain_to(end).first()
         {
             self.backups.reaches(shared.map_or(0, |_| end.index));
             self.backups.progress.lock().base_time = base.name.made().unwrap_or(0);
             return Ok(None);
         }
-        // A copy that lacks writes of its parent never supersedes it.
+        // The last shared write is unknown if the parent has others.
         let fork = shared.map(|_| end).unwrap_or_default();
+        let begun = shared.map_or(self.backups.now(), |_| fork.time.saturating_add(1));
         Ok(Some(Marker {
             timeline: hex(&related_id(parent)?),
             reason: Reason::Copy,
             other: parent.to_owned(),
             index: fork.index,
             supersedes: fork.time,
-            time: first_write.and_then(|(_, time)| time).unwrap_or(fork.time.saturating_add(1)),
+            time: first_write.and_then(|(_, time)| time).unwrap_or(begun),
         }))
     }
 

@@ -3,7 +3,7 @@
 //!
 //! After each poll of the members, it takes the leader's report. Without one, it lists the store,
 //! or asks the members that can. While the leader lacks the option `backups`, it also marks the
-//! first missing write in the store, where a restore finds it. So does a leader that lacks the key.
+//! first missing write in the store, where a restore finds it.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,23 +14,17 @@ use tracing::Instrument;
 
 use super::check::Check;
 use super::service::{BackupService, Destination};
-use quorumlite_archive::Marker;
 
 #[derive(Default)]
 struct Watch {
     /// When the store was last listed, unless a leader has reported since.
     listed: Option<Instant>,
-    /// The index of the last write that was marked as missing.
-    marked: u64,
 }
 
 impl Watch {
     async fn update(&mut self, backups: &BackupService) -> Result<()> {
         if is_uploading(backups) || !backups.are_expected() {
             self.listed = None;
-            if is_uploading(backups) && backups.progress.lock().lacks_key {
-                self.mark_missing(backups).await?;
-            }
             return Ok(());
         }
         if let Some(report) = backups.leader_report() {
@@ -50,17 +44,7 @@ impl Watch {
         let listed = self.list(backups, &destination).await;
         backups.note_unarchived().await.and(listed)?;
         if backups.leader_without_option().is_some() {
-            self.mark_missing(backups).await?;
-        }
-        Ok(())
-    }
-
-    async fn mark_missing(&mut self, backups: &BackupService) -> Result<()> {
-        let Some((archive, _)) = backups.destination.lock().clone() else { return Ok(()) };
-        let missing = backups.progress.lock().unarchived;
-        if let Some((index, time)) = missing.filter(|(index, _)| *index != self.marked) {
-            archive.write_marker(&Marker::missing(backups.timeline(), index, time)).await?;
-            self.marked = index;
+            backups.mark_missing().await?;
         }
         Ok(())
     }

@@ -263,6 +263,24 @@ impl BackupWriter {
         removed.await.and(uploaded)
     }
 
+    /// Writes a **claim** for each timeline in `family` that a restore would take for this one's
+    /// replacement: a marker which says that this one still runs.
+    pub(super) async fn claim(&self, family: &mut Catalog) -> Result<()> {
+        for claim in family.missing_claims(&self.timeline) {
+            self.archive.write_marker(&claim).await?;
+            family.markers.push(claim);
+        }
+        Ok(())
+    }
+
+    /// Claims against the timelines that were restored since the last check.
+    pub(super) async fn claim_at_close(&self) -> Result<()> {
+        if self.archive.relatives(&self.timeline).await?.is_empty() {
+            return Ok(());
+        }
+        self.claim(&mut self.archive.family(&self.timeline).await?).await
+    }
+
     pub(super) async fn prune(&self) -> Result<()> {
         // Keep objects written before `timestamped` was turned off.
         if !self.options.timestamped {
@@ -334,6 +352,6 @@ impl Drop for TempCopy {
 /// The error for a second writer under the same prefix.
 pub(super) fn clash(description: String) -> Error {
     Error::invalid(description).with_advice(
-        "stop the unwanted node or give it another url, then remove its backups from the store",
+        "stop the unwanted node or give it another url, then move its folder out of the store",
     )
 }

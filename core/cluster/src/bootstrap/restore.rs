@@ -71,7 +71,8 @@ async fn fill(
         };
         let cluster = origin.as_ref().and_then(|origin| unhex(&origin.timeline));
         if let Some(cluster) = &cluster {
-            let file = TimelineFile { cluster: hex(cluster), writer: String::new(), origin };
+            let writer = String::new();
+            let file = TimelineFile { cluster: hex(cluster), writer, origin, place: None };
             directory.save_file(TimelineFile::NAME, &file.to_string(), true)?;
         }
         initialize::begin(&directory, &config, stored, cluster)?;
@@ -120,14 +121,14 @@ pub(crate) async fn begin_timeline(
         let cluster = directory.identity()?.filter(|s| !s.booting).and_then(|s| s.cluster_id);
         cluster.map(|id| TimelineFile::load(directory.path(), hex(&id))).transpose()
     };
-    let Some(mut file) = in_directory(directory, load).await? else { return Ok(()) };
+    let Some(file) = in_directory(directory, load).await? else { return Ok(()) };
     let Some(origin) = file.origin.as_ref().filter(|_| file.writer.is_empty()) else {
         return Ok(());
     };
     let stored = archive.write_marker(origin).await;
     stored.map_err(|e| e.context("cannot record the restore in the backups"))?;
     in_directory(directory, move |directory| {
-        file.writer = TimelineFile::identity_of(directory.path());
+        let file = file.written_by(directory.path());
         directory.save_file(TimelineFile::NAME, &file.to_string(), true)
     })
     .await

@@ -53,6 +53,11 @@ impl LeaderOptions {
         self.digest("backups").is_some()
     }
 
+    /// The digest of the URL of the backups.
+    pub(crate) fn backup_url(&self) -> Option<u32> {
+        self.digest("backups.url")
+    }
+
     /// The digest of the key of the backups, if they have one.
     pub(crate) fn backup_key(&self) -> Option<u32> {
         self.digest("backups.key")

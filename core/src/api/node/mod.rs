@@ -87,8 +87,8 @@ impl Node {
     /// [`DRAIN_TIMEOUT`](crate::api::http::DRAIN_TIMEOUT) to answer the requests in progress.
     ///
     /// # Errors
-    /// `Timeout` (`TIMEOUT_MAYBE_APPLIED`), once, if queued writes did not finish. The handle is
-    /// closed.
+    /// `Timeout` (`TIMEOUT_MAYBE_APPLIED`), once, if queued writes did not finish. `Config`
+    /// (`CONFIG_BACKUPS`), once, if a wrong key has kept writes out of the backups. The handle is closed.
     pub fn close(&self) -> impl Future<Output = Result<()>> + Send + use<> {
         self.backend.close()
     }
