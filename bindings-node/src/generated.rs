@@ -464,6 +464,7 @@ pub struct BackupOptions {
     pub compress: Option<bool>,
     pub after: Option<f64>,
     pub key: Option<String>,
+    pub consistency: Option<String>,
 }
 
 impl TryFrom<BackupOptions> for quorumlite::BackupOptions {
@@ -488,6 +489,9 @@ impl TryFrom<BackupOptions> for quorumlite::BackupOptions {
         }
         if let Some(v) = from.key {
             out.key = Some(v);
+        }
+        if let Some(v) = from.consistency {
+            out.consistency = Some(v.parse()?);
         }
         Ok(out)
     }

@@ -445,7 +445,8 @@ export class Database extends DatabaseVerbs {
   }
 
   /**
-   * Writes an online backup: one snapshot that includes everything this handle has written or read.
+   * Writes an online backup: one snapshot that by default includes every acknowledged write. If the
+   * node has several databases, call this on `node.database(name)`, also for `main`.
    * The file appears only once it is complete and verified.
    *
    * For a stream, the backup is first staged and verified in the data directory. The stream is not
@@ -453,7 +454,7 @@ export class Database extends DatabaseVerbs {
    *
    * @throws {@link QuorumliteError}
    * - `Config` if the file exists without `overwrite`, or cannot be created.
-   * - `Unavailable` if the disk is full or has failed (`BACKUP_FAILED`).
+   * - `Unavailable` without a majority, or if the disk is full or has failed (`BACKUP_FAILED`).
    * - `Corruption` if the local database is damaged.
    * @example
    * ```ts

@@ -354,6 +354,10 @@ pub(crate) fn backup_options(from: &Bound<'_, PyDict>) -> PyResult<quorumlite::B
             "key" => {
                 out.key = (!v.is_none()).then(|| convert::required_text("key", &v)).transpose()?
             }
+            "consistency" => {
+                out.consistency =
+                    (!v.is_none()).then(|| options::parsed("consistency", &v)).transpose()?
+            }
             name => return Err(options::unknown(name)),
         }
     }

@@ -1038,6 +1038,8 @@ pub struct BackupOptions {
     pub after: Option<u64>,
     #[uniffi(default = None)]
     pub key: Option<String>,
+    #[uniffi(default = None)]
+    pub consistency: Option<Consistency>,
 }
 
 impl From<BackupOptions> for quorumlite::BackupOptions {
@@ -1060,6 +1062,9 @@ impl From<BackupOptions> for quorumlite::BackupOptions {
         }
         if let Some(v) = from.key {
             out.key = Some(v);
+        }
+        if let Some(v) = from.consistency {
+            out.consistency = Some(v.into());
         }
         out
     }

@@ -127,4 +127,10 @@ export interface BackupOptions {
    * `restore` can read the result, and they need the same key.
    */
   key?: string | undefined;
+  /**
+   * How fresh the backup must be. By default it has every acknowledged write, whatever the
+   * node's level, and so needs a majority. `session` copies this node's data however old it is,
+   * which is the default on a dial-out replica.
+   */
+  consistency?: Consistency | undefined;
 }

@@ -114,5 +114,6 @@ export const OPTIONS = {
     ["compress", "compress", "bool"],
     ["after", "after", "index"],
     ["key", "key", "text"],
+    ["consistency", "consistency", "enum"],
   ],
 } as const;

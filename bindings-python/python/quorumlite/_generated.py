@@ -631,6 +631,10 @@ class BackupOptions(TypedDict, total=False):
     key: str | None
     """Encrypts the backup with this key, a random string of at least 16 bytes. Only ``load``
     and ``restore`` can read the result, and they need the same key."""
+    consistency: Consistency | None
+    """How fresh the backup must be. By default it has every acknowledged write, whatever the
+    node's level, and so needs a majority. ``session`` copies this node's data however old it
+    is, which is the default on a dial-out replica."""
 
 
 _KEYWORDS["Unpack[core.BackupOptions]"] = """
@@ -646,6 +650,9 @@ _KEYWORDS["Unpack[core.BackupOptions]"] = """
             another node.
         key: Encrypts the backup with this key, a random string of at least 16 bytes. Only
             ``load`` and ``restore`` can read the result, and they need the same key.
+        consistency: How fresh the backup must be. By default it has every acknowledged write,
+            whatever the node's level, and so needs a majority. ``session`` copies this node's
+            data however old it is, which is the default on a dial-out replica.
 """
 
 

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use quorumlite::driver::{AutoDecompress, has_backup_header};
 use quorumlite::pages::{Places, copies_folder, resolve};
 use quorumlite::{
-    BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, Database, ErrorCode,
-    LoadOptions, Node, WriteOptions,
+    BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, Consistency, Database,
+    ErrorCode, LoadOptions, Node, WriteOptions,
 };
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -39,8 +39,8 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     let is_encrypted = args.encrypt || args.node.stores.has_key_file();
     let key =
         is_encrypted.then(|| required_key(&args.node, "--encrypt needs a key")).transpose()?;
-    let options =
-        BackupOptions { overwrite, vacuum, format, compress, after, key, ..Default::default() };
+    let defaults = backup_options(args.node.consistency);
+    let options = BackupOptions { overwrite, vacuum, format, compress, after, key, ..defaults };
     let mut last_report = ("", Instant::now());
     let mut progress = |BackupProgress { stage, done, total }| {
         if args.progress
@@ -80,6 +80,13 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     }
 }
 
+/// Unless another `level` is asked for, a backup has every acknowledged write. That holds for a dial-out
+/// replica too, because a scheduled command must not succeed with old data.
+pub fn backup_options(level: Option<Consistency>) -> BackupOptions {
+    let consistency = Some(level.unwrap_or(Consistency::Acknowledged));
+    BackupOptions { consistency, ..BackupOptions::default() }
+}
+
 /// The key from the options or the environment. `reason` says why there must be one.
 fn required_key(node: &NodeOptions, reason: &str) -> Result<String, Failure> {
     let advice = "set QUORUMLITE_BACKUP_KEY, or pass --backup-key-file";
@@ -109,7 +116,8 @@ fn report(
 /// Runs `quorumlite dump`.
 pub fn dump(args: NodeArgs, database: &DatabaseArg, json: bool) -> Result<(), Failure> {
     NodeConnection::existing(&args.dir, &args.node)?.once(async |node| {
-        let (dump, index) = make_dump(&database.open(node).await?, Vec::new()).await?;
+        let (dump, index) =
+            make_dump(&database.open(node).await?, Vec::new(), args.node.consistency).await?;
         let threads = Handle::current();
         // Write on a thread that Ctrl-C can abandon, since the reader may have stalled.
         let write = move || {
@@ -127,9 +135,10 @@ pub fn dump(args: NodeArgs, database: &DatabaseArg, json: bool) -> Result<(), Fa
 pub async fn write_dump(
     node: &Database,
     tables: Vec<String>,
+    level: Option<Consistency>,
     out: &mut Output,
 ) -> Result<(), Failure> {
-    copy(make_dump(node, tables).await?.0, out).await
+    copy(make_dump(node, tables, level).await?.0, out).await
 }
 
 /// Streams the dump as one JSON object.
@@ -167,10 +176,14 @@ pub fn unusable(error: io::Error) -> Failure {
 
 /// Dumps into a temporary file that is deleted however the process exits. Also returns the log
 /// index.
-async fn make_dump(node: &Database, tables: Vec<String>) -> Result<(File, u64), Failure> {
+async fn make_dump(
+    node: &Database,
+    tables: Vec<String>,
+    level: Option<Consistency>,
+) -> Result<(File, u64), Failure> {
     let folder = tempfile::tempdir().map_err(unusable)?;
     let file = folder.path().join("dump.sql");
-    let options = BackupOptions { format: BackupFormat::Sql, tables, ..Default::default() };
+    let options = BackupOptions { format: BackupFormat::Sql, tables, ..backup_options(level) };
     let made = node.backup(&file, options).await?;
     let dump = quorumlite::host::open_before_removal(&file).map_err(unusable)?;
     folder.close().map_err(unusable)?;

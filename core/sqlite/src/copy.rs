@@ -19,7 +19,7 @@ use crate::error::{convert, from_code};
 use crate::policy::{Origin, Scope};
 use crate::settings::sqlite_defaults;
 use crate::sql::{
-    ScriptStatement, Statements, first_keyword, invalid_script, is_one_of, unfinished_script,
+    ScriptStatement, Statements, first_keyword, invalid_script, is_one_of, quote, unfinished_script,
 };
 use crate::unknown_name::UnknownName;
 
@@ -28,6 +28,9 @@ const STEP_PAGES: i32 = 256;
 /// The offset of the two bytes that say whether a file is in WAL mode
 /// (<https://www.sqlite.org/fileformat2.html#file_format_version_numbers>).
 const FORMAT_VERSIONS: u64 = 18;
+/// The name of each of the application's objects, and whether it is a table that stores rows.
+const OWN_OBJECTS: &str = "SELECT name, type = 'table' AND rootpage > 0 FROM sqlite_schema \
+                           WHERE name NOT GLOB 'sqlite_*' ORDER BY 1, 2";
 
 impl Connection {
     /// Opens a file that nothing else uses, or creates it. Nothing is synced.
@@ -35,7 +38,9 @@ impl Connection {
         if !path.exists() {
             files::create(path).map_err(|e| backup_failed("create", path, e))?;
         }
-        let mut connection = Connection::open_plain(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
+        // `vacuum_into` names its file with a URI.
+        let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_URI;
+        let mut connection = Connection::open_plain(path, flags)?;
         connection.run("PRAGMA synchronous = OFF", &Limits::none())?;
         Ok(connection)
     }
@@ -124,23 +129,49 @@ impl Connection {
         self.with_sqlite(limits, |from| copy_pages(from, &mut copy.sqlite, limits, step))
             .map_err(|error| unwritable(error, path))?;
         drop(copy);
+        // The copy of a database without pages has one.
+        if total != 0 && file.metadata().map_err(failed)?.len() != total {
+            return Err(differs(path));
+        }
         file.seek(SeekFrom::Start(FORMAT_VERSIONS))
             .and_then(|_| file.write_all(&[1, 1]))
             .map_err(failed)?;
         self.roll_back()
     }
 
-    /// Writes the database without its free pages to the new file `path`. Rowids are kept.
+    /// Writes a private database without its free pages to the new file `path`, and compares the
+    /// two. Rowids are kept.
     ///
     /// # Errors
     /// `BACKUP_FAILED`; `Sql` if an index needs a function or a collation of the application.
     pub fn vacuum_into(&mut self, path: &Path, limits: &Limits) -> Result<()> {
+        let failed = |e| backup_failed("write", path, e);
         let bytes = self.size(limits)?;
-        let created = files::create(path).and_then(|file| check_free_space(&file, bytes));
-        created.map_err(|e| backup_failed("write", path, e))?;
-        let name = params![path.as_os_str().as_encoded_bytes().to_vec()];
-        let done = self.execute("VACUUM INTO CAST(? AS TEXT)", &name, limits);
-        done.map(drop).map_err(|error| unwritable(error, path))
+        files::create(path).and_then(|file| check_free_space(&file, bytes)).map_err(failed)?;
+        // A path need not be Unicode, and SQLite would decode its bytes in the database's encoding.
+        let uri = file_uri(&std::path::absolute(path).map_err(failed)?, "mode=rw");
+        self.execute("VACUUM INTO ?", &params![uri], limits).map_err(|e| unwritable(e, path))?;
+        if Connection::open_private(path)?.inventory(limits)? != self.inventory(limits)? {
+            return Err(differs(path));
+        }
+        Ok(())
+    }
+
+    /// What a copy with other pages must have too: the fields of the header, the names of all
+    /// objects, and the number of rows in each table.
+    fn inventory(&mut self, limits: &Limits) -> Result<Vec<Value>> {
+        let mut inventory = Vec::new();
+        for name in ["encoding", "user_version", "application_id"] {
+            inventory.push(self.pragma(name, limits)?);
+        }
+        for object in self.run(OWN_OBJECTS, limits)?.into_values() {
+            if let [Value::Text(table), Value::Integer(1)] = &object[..] {
+                let count = format!("SELECT count(*) FROM {} NOT INDEXED", quote(table));
+                inventory.extend(self.run(&count, limits)?.into_values().concat());
+            }
+            inventory.extend(object);
+        }
+        Ok(inventory)
     }
 
     /// Replaces the database with that of `source` in one transaction. Both must have the same page
@@ -229,6 +260,11 @@ fn copy_pages(
             _ => return Err(from_code(ffi::SQLITE_BUSY, "database is locked".into())),
         }
     }
+}
+
+fn differs(copy: &Path) -> Error {
+    let message = format!("the copy {} differs from its source, so it is not used", copy.display());
+    Error::new(ErrorCode::BackupFailed, message)
 }
 
 /// Tells a failure to write `path` from other errors.

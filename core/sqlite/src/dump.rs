@@ -207,8 +207,8 @@ fn literal(
         }
         ValueRef::Blob(bytes) => blob(bytes, to),
         ValueRef::Text(bytes) => match std::str::from_utf8(bytes) {
-            Ok(text) if !text.contains('\0') => *to += &string(text),
-            _ => {
+            Ok(text) => *to += &string(text),
+            Err(_) => {
                 *to += "CAST(";
                 blob(bytes, to);
                 *to += " AS TEXT)";
@@ -218,17 +218,22 @@ fn literal(
     Ok(())
 }
 
-/// Carriage returns are escaped, since the shell strips them at the ends of lines.
+/// Carriage returns are escaped, since the shell strips them at the ends of lines. So are zeros, which
+/// end a statement. A cast from a blob would depend on the encoding of the database that loads it.
 fn string(text: &str) -> String {
-    let quoted = format!("'{}'", text.replace('\'', "''"));
-    if !text.contains('\r') {
-        return quoted;
+    let mut literal = format!("'{}'", text.replace('\'', "''"));
+    for (special, letter) in [('\r', 'r'), ('\0', '0')] {
+        if !text.contains(special) {
+            continue;
+        }
+        let mut escape = format!("\\{letter}");
+        while text.contains(&escape) {
+            escape.push(letter);
+        }
+        let escaped = literal.replace(special, &escape);
+        literal = format!("replace({escaped},'{escape}',char({}))", u32::from(special));
     }
-    let mut escape = "\\r".to_string();
-    while text.contains(&escape) {
-        escape.push('r');
-    }
-    format!("replace({},'{escape}',char(13))", quoted.replace('\r', &escape))
+    literal
 }
 
 fn blob(bytes: &[u8], to: &mut String) {

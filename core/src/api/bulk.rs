@@ -69,11 +69,8 @@ pub(crate) async fn execute(
     if !first_keyword(&statement.sql).eq_ignore_ascii_case("VACUUM") {
         return only_result(node.write(vec![statement], options).await);
     }
-    // Like any backup, VACUUM INTO needs no quorum.
-    let consistency = Some(Consistency::Session);
     let timeout = options.timeout;
-    let session =
-        Session::new(node, SessionOptions { consistency, timeout, ..SessionOptions::default() })?;
+    let session = Session::new(node, SessionOptions { timeout, ..SessionOptions::default() })?;
     boxed(session.execute(statement.sql, statement.params)).await?;
     Ok(ExecuteResult { index: node.position(), ..ExecuteResult::default() })
 }

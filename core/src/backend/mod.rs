@@ -51,6 +51,8 @@ pub(crate) enum Route<'a> {
 pub(crate) struct Sql {
     pub(crate) pool: Arc<Pool>,
     pub(crate) database: Arc<str>,
+    /// Whether the caller has named the database, and not just taken the node's default.
+    pub(crate) is_chosen: bool,
     pub(crate) origin: Origin,
     /// For the settings that a statement leaves unset.
     pub(crate) settings: ConnectionSettings,
@@ -240,6 +242,7 @@ impl Sql {
         Arc::new(Sql {
             pool,
             database,
+            is_chosen: false,
             origin,
             settings,
             fence: None,

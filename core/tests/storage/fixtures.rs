@@ -233,9 +233,10 @@ async fn write_standalone(dir: &Path) {
     ann.ack_feed("audit", position).await.unwrap();
     backed_up(&node).await;
     fs::write(dir.join("values"), values(&node).await).unwrap();
-    node.backup(dir.join("backup.db"), BackupOptions::default()).await.unwrap();
+    let main = node.database("main").await.unwrap();
+    main.backup(dir.join("backup.db"), BackupOptions::default()).await.unwrap();
     let encrypted = BackupOptions { key: Some(KEY.into()), ..BackupOptions::default() };
-    node.backup(dir.join(ENCRYPTED_FILE), encrypted).await.unwrap();
+    main.backup(dir.join(ENCRYPTED_FILE), encrypted).await.unwrap();
     node.close().await.unwrap();
     assert_eq!(objects(dir, "base-").len(), 1, "a later base would hide the archived log");
 }

@@ -2,6 +2,7 @@
 //! restore.
 
 mod backup;
+mod backup_contents;
 mod backup_keys;
 mod backup_streams;
 mod bit_flips;

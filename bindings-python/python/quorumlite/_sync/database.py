@@ -464,8 +464,9 @@ class Database(FeedMethods, DatabaseVerbs):
     ) -> BackupSummary:
         """Write an online backup of this database.
 
-        The backup is one snapshot that includes everything this handle has written or read. The
-        file appears only once it is complete and verified.
+        The backup is one snapshot that by default includes every acknowledged write. The file
+        appears only once it is complete and verified. If the node has several databases, call this
+        on ``node.database(name)``, also for ``main``.
 
         Args:
             path: A file in an existing directory other than a node's, or a binary file object. For
@@ -476,7 +477,7 @@ class Database(FeedMethods, DatabaseVerbs):
 
         Raises:
             ConfigError: The file exists without ``overwrite``, or cannot be created.
-            UnavailableError: The disk is full or has failed (``BACKUP_FAILED``).
+            UnavailableError: There is no majority, or the disk is full or has failed.
             CorruptionError: The local database is damaged.
 
         Examples:

@@ -297,8 +297,8 @@ public class Database: @unchecked Sendable {
             })
     }
 
-    /// Writes a consistent backup of this database while the node keeps serving. It includes
-    /// everything that this handle has written or read. The file appears only once complete and
+    /// Writes a consistent backup of this database while the node keeps serving. By default it
+    /// includes every acknowledged write. The file appears only once complete and
     /// verified. `progress` is called periodically.
     ///
     /// ```swift

@@ -306,8 +306,8 @@ extension Database {
         try session(options: SessionOptions(consistency: consistency.native, timeout: timeout, idleTimeout: idleTimeout, totalTimeout: totalTimeout, after: after, transactionMode: transactionMode?.native, lossyText: lossyText))
     }
 
-    /// Writes a consistent backup of this database while the node keeps serving. It includes
-    /// everything that this handle has written or read. The file appears only once complete and
+    /// Writes a consistent backup of this database while the node keeps serving. By default it
+    /// includes every acknowledged write. The file appears only once complete and
     /// verified. `progress` is called periodically.
     ///
     /// ```swift
@@ -326,13 +326,16 @@ extension Database {
     ///   made on another node.
     /// - Parameter key: Encrypts the backup with this key, a random string of at least 16
     ///   bytes. Only `load` and `restore` can read the result, and they need the same key.
+    /// - Parameter consistency: How fresh the backup must be. By default it has every
+    ///   acknowledged write, whatever the node's level, and so needs a majority. `session`
+    ///   copies this node's data however old it is, which is the default on a dial-out replica.
     /// - Throws: `QuorumliteError`:
     ///   - `config` if the file exists without `overwrite`, or cannot be created.
     ///   - `unavailable` if the disk is full or has failed (`BACKUP_FAILED`).
     ///   - `corruption` if the local database is damaged.
     @discardableResult
-    public func backup(_ path: String, format: BackupFormat? = nil, overwrite: Bool = false, vacuum: Bool = false, compress: Bool = false, after: UInt64? = nil, key: String? = nil, isolation: isolated (any Actor)? = #isolation, progress: (BackupProgress) -> Void = { _ in }) async throws -> BackupSummary {
-        try await backup(path, options: BackupOptions(format: format?.native, overwrite: overwrite, vacuum: vacuum, compress: compress, after: after, key: key), isolation: isolation, progress: progress)
+    public func backup(_ path: String, format: BackupFormat? = nil, overwrite: Bool = false, vacuum: Bool = false, compress: Bool = false, after: UInt64? = nil, key: String? = nil, consistency: Consistency = .automatic, isolation: isolated (any Actor)? = #isolation, progress: (BackupProgress) -> Void = { _ in }) async throws -> BackupSummary {
+        try await backup(path, options: BackupOptions(format: format?.native, overwrite: overwrite, vacuum: vacuum, compress: compress, after: after, key: key, consistency: consistency.native), isolation: isolation, progress: progress)
     }
 
     /// Passes a backup to `write` in chunks: `node.backup(to: { try file.write(contentsOf: $0) })`.
@@ -347,9 +350,12 @@ extension Database {
     ///   made on another node.
     /// - Parameter key: Encrypts the backup with this key, a random string of at least 16
     ///   bytes. Only `load` and `restore` can read the result, and they need the same key.
+    /// - Parameter consistency: How fresh the backup must be. By default it has every
+    ///   acknowledged write, whatever the node's level, and so needs a majority. `session`
+    ///   copies this node's data however old it is, which is the default on a dial-out replica.
     @discardableResult
-    public func backup(to write: (Data) async throws -> Void, format: BackupFormat? = nil, vacuum: Bool = false, compress: Bool = false, after: UInt64? = nil, key: String? = nil, isolation: isolated (any Actor)? = #isolation, progress: (BackupProgress) -> Void = { _ in }) async throws -> BackupSummary {
-        try await backup(to: write, options: BackupOptions(format: format?.native, vacuum: vacuum, compress: compress, after: after, key: key), isolation: isolation, progress: progress)
+    public func backup(to write: (Data) async throws -> Void, format: BackupFormat? = nil, vacuum: Bool = false, compress: Bool = false, after: UInt64? = nil, key: String? = nil, consistency: Consistency = .automatic, isolation: isolated (any Actor)? = #isolation, progress: (BackupProgress) -> Void = { _ in }) async throws -> BackupSummary {
+        try await backup(to: write, options: BackupOptions(format: format?.native, vacuum: vacuum, compress: compress, after: after, key: key, consistency: consistency.native), isolation: isolation, progress: progress)
     }
 
     /// Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.

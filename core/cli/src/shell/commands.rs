@@ -8,7 +8,7 @@ use quorumlite::{BackupOptions, LoadOptions, Node, SessionOptions};
 
 use super::input::Input;
 use super::{Shell, schema};
-use crate::data::{print_load_warnings, write_dump};
+use crate::data::{backup_options, print_load_warnings, write_dump};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::overview::{write_members, write_status};
@@ -109,8 +109,9 @@ impl Shell {
             ("databases", []) => self.list_databases()?,
             ("dump", tables) if !tables.iter().any(is_option) => {
                 let tables = tables.iter().map(|table| table.to_string()).collect();
-                let Shell { connection, node, interrupts, output, .. } = self;
-                connection.threads.block_on(interrupts.unless(write_dump(node, tables, output)))?;
+                let Shell { connection, node, interrupts, output, options, .. } = self;
+                let dump = write_dump(node, tables, options.consistency, output);
+                connection.threads.block_on(interrupts.unless(dump))?;
             }
             ("echo", [on]) => self.echo = switch(on)?,
             ("eqp", [on]) => self.plans = switch(on)?,
@@ -211,7 +212,7 @@ impl Shell {
                 ));
             }
         };
-        let options = BackupOptions { overwrite, ..BackupOptions::default() };
+        let options = BackupOptions { overwrite, ..backup_options(self.options.consistency) };
         self.wait(self.node.backup(file, options)).map(|_| ())
     }
 

@@ -101,6 +101,28 @@ fn grow_from_one_machine_to_three(options: &str) {
 }
 
 #[test]
+fn a_member_that_is_cut_off_gives_old_data_only_on_request() {
+    let mut all = Machines::new("");
+    all.start("n2", "");
+    all.start("n3", "");
+    all.until_roles(&["n1", "n2", "n3"], &[]);
+    all.write("n3");
+    all.kill("n1");
+    all.kill("n2");
+    all.until("n3", |status| status["not_serving"].is_string());
+    let file = all.dir("copy.db").display().to_string();
+    for (command, rest, input) in [("backup", &*file, ""), ("dump", "", ""), ("shell", "", ".dump")]
+    {
+        let call = |flag: &str| {
+            outcome(&run(on(&format!("{command} {flag}"), &all.dir("n3"), rest), input))
+        };
+        let (status, _, err) = call("--timeout 0.5");
+        assert!(status != Some(0) && err.contains("consistency=session"), "{command}: {err}");
+        assert_eq!(call("--consistency session").0, Some(0), "{command}");
+    }
+}
+
+#[test]
 fn a_load_from_a_new_directory_that_joins_needs_replace() {
     let all = Machines::new("");
     let file = all.dir("empty.db").display().to_string();

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
-use quorumlite::{Backup, BackupFormat, BackupOptions, BackupStep, Error};
+use quorumlite::{Backup, BackupFormat, BackupOptions, BackupStep, Consistency, Error};
 use serde_json::{Value, json};
 
 use crate::cluster::catch_up;
@@ -60,6 +60,8 @@ fn backup_options(flags: &Flags) -> Result<BackupOptions, ApiError> {
         vacuum: flags.has("vacuum"),
         compress: flags.has("compress"),
         tables: tables.filter(|name| !name.is_empty()).map(str::to_owned).collect(),
+        // `download` catches up first, within the request's timeout.
+        consistency: Some(Consistency::Session),
         ..BackupOptions::default()
     })
 }

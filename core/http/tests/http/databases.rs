@@ -66,6 +66,16 @@ async fn every_route_uses_the_chosen_database() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_main_alone_must_be_asked_for() {
+    let (server, _folder) = start().await;
+    server.post("/db/execute?db=main", json!(["CREATE TABLE t(a)"])).await;
+    let refused = server.get("/db/backup").await;
+    assert!(refused.status == 400 && refused.text().contains("db=NAME"), "{refused:?}");
+    assert_eq!(server.get("/db/backup?db=main").await.status, 200);
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_or_forgotten_name_creates_nothing() {
     let (server, folder) = start().await;
     let create = "CREATE TABLE t AS SELECT 7 AS a";

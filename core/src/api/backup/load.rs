@@ -154,7 +154,10 @@ fn open_if_readable(
 
 /// Makes `copy` from `file`, which is a database or SQL text.
 fn checked_copy(file: &Path, copy: &Path, limits: &Limits) -> Result<Connection> {
-    files::len(file).map_err(|error| unusable(file, &error.to_string()))?;
+    // SQLite takes such a file for a database without tables, but it is what a failed backup leaves.
+    if files::len(file).map_err(|error| unusable(file, &error.to_string()))? <= 1 {
+        return Err(unusable(file, "it is empty"));
+    }
     match Connection::open_foreign(file, limits) {
         Err(error) if error.code() == ErrorCode::SQLITE_NOTADB => {
             let filled = Connection::open_private(copy)?.run_file(file, limits);

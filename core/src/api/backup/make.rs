@@ -14,6 +14,7 @@ use quorumlite_base::host::files;
 use quorumlite_cluster::backup::file::encrypt_file;
 use quorumlite_cluster::backup::file::gzip::compress_file;
 use quorumlite_cluster::backup::file::target::{Target, ThrottledFile};
+use quorumlite_pages::MAIN;
 use quorumlite_sqlite::{Connection, Limits, quick_check};
 
 use super::scratch::Scratch;
@@ -59,6 +60,10 @@ pub struct BackupOptions {
     /// Encrypts the backup with this key, a random string of at least 16 bytes. Only `load` and
     /// `restore` can read the result, and they need the same key.
     pub key: Option<String>,
+    /// How fresh the backup must be. By default it has every acknowledged write, whatever the node's
+    /// level, and so needs a majority. `session` copies this node's data however old it is, which is
+    /// the default on a dial-out replica.
+    pub consistency: Option<Consistency>,
 }
 
 impl fmt::Debug for BackupOptions {
@@ -70,6 +75,7 @@ impl fmt::Debug for BackupOptions {
             .field("compress", &self.compress)
             .field("tables", &self.tables)
             .field("after", &self.after)
+            .field("consistency", &self.consistency)
             .field("key", &self.key.as_ref().map(|_| ".."))
             .finish_non_exhaustive()
     }
@@ -128,7 +134,7 @@ pub(crate) async fn backup(
 }
 
 impl Job {
-    /// Calls `work` once the files have this node's position and [`BackupOptions::after`].
+    /// Calls `work` once the files meet [`BackupOptions::consistency`] and [`BackupOptions::after`].
     pub(super) async fn run<T: Send + 'static>(
         node: &Backend,
         options: BackupOptions,
@@ -143,9 +149,12 @@ impl Job {
         Keys::new(options.key.as_deref(), &[])?;
         let cancel = node.cancel_with(&options.cancel);
         let in_flight = node.writes().token();
-        let read =
-            ReadOptions { consistency: Some(Consistency::Session), ..ReadOptions::default() };
+        let default =
+            if node.is_dial_out() { Consistency::Session } else { Consistency::Acknowledged };
+        let consistency = Some(options.consistency.unwrap_or(default));
+        let read = ReadOptions { consistency, ..ReadOptions::default() };
         cancel.unless(node.catch_up(&read, options.after)).await?;
+        cancel.unless(check_chosen(node)).await?;
         let _on_drop = cancel.on_drop();
         let job = Job {
             node: node.clone(),
@@ -239,6 +248,20 @@ impl Job {
     fn progress(&self, stage: &'static str) -> impl Fn(u64, u64) {
         move |done, total| (self.on_progress)(BackupProgress { stage, done, total })
     }
+}
+
+/// Keeps `main` from being taken for all the data of a node that has other databases.
+async fn check_chosen(node: &Backend) -> Result<()> {
+    if node.sql().is_chosen || &*node.sql().database != MAIN {
+        return Ok(());
+    }
+    if node.find_databases(vec!["*".to_owned()]).await?.iter().all(|name| name == MAIN) {
+        return Ok(());
+    }
+    let message = "this node has several databases, and a backup file holds only one. Name each, also \
+                   main: database(NAME).backup(), --database NAME, .use NAME in the shell, or db=NAME \
+                   over HTTP. The option backups covers all of them";
+    Err(Error::new(ErrorCode::ConfigDatabaseUnknown, message))
 }
 
 fn check(copy: &Path, cancel: &Cancel) -> Result<()> {

@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::files;
 use quorumlite_cluster::backup::file::AutoDecompress;
 use quorumlite_cluster::backup::file::gzip::{next_chunk, with_file_name};
 use quorumlite_cluster::backup::file::target::ThrottledFile;
@@ -76,14 +75,6 @@ impl Upload {
     /// As [`Database::load`](crate::Database::load).
     pub async fn finish(&self, options: LoadOptions) -> Result<BackupSummary> {
         let received = self.take(&mut *self.state.lock().await, Vec::new()).await?;
-        // A pipe whose writer failed yields nothing or a newline. SQLite accepts both as a
-        // database.
-        if files::len(&received.path).is_ok_and(|bytes| bytes <= 1) {
-            return Err(Error::new(
-                ErrorCode::ConfigLoad,
-                "the stream cannot be loaded: it is empty",
-            ));
-        }
         let loaded = load(&self.node, received.path.clone(), options).await;
         loaded.map_err(|error| with_file_name(error, &received.path, "the stream"))
     }

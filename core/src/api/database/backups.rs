@@ -17,10 +17,11 @@ use crate::api::transaction::check_enclosing;
 
 impl Database {
     /// Writes an online backup of this database to `path`. It is a consistent snapshot that
-    /// includes everything this handle has written or read. It neither waits for readers nor
-    /// blocks writers.
+    /// includes every acknowledged write: see [`BackupOptions::consistency`]. It neither waits for
+    /// readers nor blocks writers. If the node has other databases, call it on the result of
+    /// [`Node::database`](crate::Node::database), also for `main`.
     ///
-    /// It works on any node, even without a leader. The file is built, checked and synced in a
+    /// It works on any node. The file is built, checked and synced in a
     /// folder beside `path`; the SQL format also needs space there for a copy of the
     /// database. With [`BackupOptions::key`], the unencrypted copy is in the data directory instead.
     ///
@@ -38,8 +39,9 @@ impl Database {
     ///
     /// # Errors
     /// `Config` if the file exists and `overwrite` is off (`CONFIG_EXISTS`) or cannot be
-    /// created (`CONFIG_INVALID`). `Unavailable` (`BACKUP_FAILED`) if the disk is full or
-    /// fails. `Corruption` if the local database is damaged. An existing file is left unchanged.
+    /// created (`CONFIG_INVALID`), or if no database was chosen among several
+    /// (`CONFIG_DATABASE_UNKNOWN`). `Unavailable` without a majority, or if the disk is full or fails
+    /// (`BACKUP_FAILED`). `Corruption` if the local database is damaged. An existing file is left unchanged.
     pub async fn backup(
         &self,
         path: impl Into<PathBuf>,
@@ -84,12 +86,15 @@ impl Database {
         Backup::new(&self.backend, path, options)
     }
 
-    /// Returns the bytes that [`Database::backup`] would write. They are staged in the data directory.
+    /// Returns the bytes that [`Database::backup`] would write, as fresh as this handle's reads. They
+    /// are staged in the data directory.
     ///
     /// # Errors
     /// As [`Database::backup`]; `Unavailable` (`BACKUP_FAILED`) if memory runs out.
     pub async fn serialize(&self) -> Result<Vec<u8>> {
-        let backup = self.begin_backup(None, BackupOptions::default());
+        let consistency = Some(self.backend.consistency());
+        let options = BackupOptions { consistency, ..BackupOptions::default() };
+        let backup = self.sibling(self.name()).begin_backup(None, options);
         let mut content = Vec::new();
         loop {
             match backup.next().await? {
@@ -126,7 +131,7 @@ impl Database {
     /// ```
     ///
     /// # Errors
-    /// `Config` (`CONFIG_LOAD`) if the file is unreadable or damaged, or has another key or text
+    /// `Config` (`CONFIG_LOAD`) if the file is empty, unreadable or damaged, or has another key or text
     /// encoding.
     /// Otherwise as [`Database::execute`].
     pub async fn load(

@@ -53,6 +53,7 @@ impl Database {
     #[doc(hidden)]
     pub fn sibling(&self, name: &str) -> Database {
         let mut sibling = self.clone();
+        sibling.backend = sibling.backend.with(|sql| sql.is_chosen = true);
         if self.name() != name {
             sibling.backend = sibling.backend.with(|sql| sql.database = name.into());
             sibling.dispatcher = Default::default();

@@ -362,12 +362,13 @@ public abstract class DatabaseVerbs internal constructor() {
      * @param compress Compresses with gzip. `Database.load`, `Config.importFile` and `Database.executeScriptFile` accept compressed files.
      * @param after Waits until this log index is applied, for example that of a write made on another node.
      * @param key Encrypts the backup with this key, a random string of at least 16 bytes. Only `load` and `restore` can read the result, and they need the same key.
+     * @param consistency How fresh the backup must be. By default it has every acknowledged write, whatever the node's level, and so needs a majority. `session` copies this node's data however old it is, which is the default on a dial-out replica.
      * @throws QuorumliteException.Config if the file exists without `overwrite`, or cannot be created.
      * @throws QuorumliteException.Unavailable if the disk is full or has failed (`BACKUP_FAILED`).
      * @throws QuorumliteException.Corruption if the local database is damaged.
      */
-    public suspend fun backup(path: String, format: BackupFormat? = null, overwrite: Boolean = false, vacuum: Boolean = false, compress: Boolean = false, after: Long? = null, key: String? = null, progress: (BackupProgress) -> Unit = {}): BackupSummary =
-        backup(path, backupOptions(format = format, overwrite = overwrite, vacuum = vacuum, compress = compress, after = after, key = key), progress)
+    public suspend fun backup(path: String, format: BackupFormat? = null, overwrite: Boolean = false, vacuum: Boolean = false, compress: Boolean = false, after: Long? = null, key: String? = null, consistency: Consistency? = null, progress: (BackupProgress) -> Unit = {}): BackupSummary =
+        backup(path, backupOptions(format = format, overwrite = overwrite, vacuum = vacuum, compress = compress, after = after, key = key, consistency = consistency), progress)
 
     internal abstract suspend fun backup(to: OutputStream, options: BackupOptions, progress: (BackupProgress) -> Unit): BackupSummary
 
@@ -379,9 +380,10 @@ public abstract class DatabaseVerbs internal constructor() {
      * @param compress Compresses with gzip. `Database.load`, `Config.importFile` and `Database.executeScriptFile` accept compressed files.
      * @param after Waits until this log index is applied, for example that of a write made on another node.
      * @param key Encrypts the backup with this key, a random string of at least 16 bytes. Only `load` and `restore` can read the result, and they need the same key.
+     * @param consistency How fresh the backup must be. By default it has every acknowledged write, whatever the node's level, and so needs a majority. `session` copies this node's data however old it is, which is the default on a dial-out replica.
      */
-    public suspend fun backup(to: OutputStream, format: BackupFormat? = null, vacuum: Boolean = false, compress: Boolean = false, after: Long? = null, key: String? = null, progress: (BackupProgress) -> Unit = {}): BackupSummary =
-        backup(to, backupOptions(format = format, vacuum = vacuum, compress = compress, after = after, key = key), progress)
+    public suspend fun backup(to: OutputStream, format: BackupFormat? = null, vacuum: Boolean = false, compress: Boolean = false, after: Long? = null, key: String? = null, consistency: Consistency? = null, progress: (BackupProgress) -> Unit = {}): BackupSummary =
+        backup(to, backupOptions(format = format, vacuum = vacuum, compress = compress, after = after, key = key, consistency = consistency), progress)
 
     /**
      * Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.

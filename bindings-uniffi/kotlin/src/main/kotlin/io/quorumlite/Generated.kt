@@ -574,6 +574,7 @@ internal fun backupOptions(
     compress: Boolean? = null,
     after: Long? = null,
     key: String? = null,
+    consistency: Consistency? = null,
 ) = io.quorumlite.ffi.BackupOptions(
     format = format?.toNative(),
     overwrite = overwrite,
@@ -581,6 +582,7 @@ internal fun backupOptions(
     compress = compress,
     after = after?.let { logIndex(it, "after") },
     key = key?.let { text(it, "key") },
+    consistency = consistency?.toNative(),
 )
 
 /** The state of a node and its cluster at one moment, as that node sees it. */

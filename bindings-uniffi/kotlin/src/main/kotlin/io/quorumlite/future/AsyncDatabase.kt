@@ -173,7 +173,7 @@ public open class AsyncDatabase(private val database: Database) {
      */
     @JvmOverloads
     public fun backup(path: String, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
-        calls.promise { database.backup(path, options.format, options.overwrite, options.vacuum, options.compress, options.after, options.key, { options.progress?.accept(it) }) }
+        calls.promise { database.backup(path, options.format, options.overwrite, options.vacuum, options.compress, options.after, options.key, options.consistency, { options.progress?.accept(it) }) }
 
     /**
      * Writes a backup to a stream, which may block, and is flushed and left open. The backup is
@@ -184,11 +184,14 @@ public open class AsyncDatabase(private val database: Database) {
      * `Database.executeScriptFile` accept compressed files. @param after Waits until this log
      * index is applied, for example that of a write made on another node. @param key Encrypts
      * the backup with this key, a random string of at least 16 bytes. Only `load` and `restore`
-     * can read the result, and they need the same key. See [Database.backup].
+     * can read the result, and they need the same key. @param consistency How fresh the backup
+     * must be. By default it has every acknowledged write, whatever the node's level, and so
+     * needs a majority. `session` copies this node's data however old it is, which is the
+     * default on a dial-out replica. See [Database.backup].
      */
     @JvmOverloads
     public fun backup(to: OutputStream, options: BackupOptions = BackupOptions()): CompletableFuture<BackupSummary> =
-        calls.promise { database.backup(to, options.format, options.vacuum, options.compress, options.after, options.key, { options.progress?.accept(it) }) }
+        calls.promise { database.backup(to, options.format, options.vacuum, options.compress, options.after, options.key, options.consistency, { options.progress?.accept(it) }) }
 
     /**
      * Deletes the feed `name` and its records. Its consumers fail with `CONFIG_FEED_UNKNOWN`.

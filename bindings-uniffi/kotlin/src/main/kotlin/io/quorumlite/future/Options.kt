@@ -272,54 +272,63 @@ public class BackupOptions private constructor(
     internal val compress: Boolean,
     internal val after: Long?,
     internal val key: String?,
+    internal val consistency: Consistency?,
     internal val progress: Consumer<BackupProgress>?,
 ) {
     /** The default options. */
-    public constructor() : this(null, false, false, false, null, null, null)
+    public constructor() : this(null, false, false, false, null, null, null, null)
 
     /** Sets `format`: The file format; a SQLite file by default. */
     public fun format(format: BackupFormat): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, consistency, progress)
 
     /**
      * Sets `overwrite`: Atomically replaces an existing file. Without this, an existing file is
      * an error.
      */
     public fun overwrite(overwrite: Boolean): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, consistency, progress)
 
     /**
      * Sets `vacuum`: Runs `VACUUM` on the copy to remove free pages. This needs disk space for
      * two copies.
      */
     public fun vacuum(vacuum: Boolean): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, consistency, progress)
 
     /**
      * Sets `compress`: Compresses with gzip. `Database.load`, `Config.importFile` and
      * `Database.executeScriptFile` accept compressed files.
      */
     public fun compress(compress: Boolean): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, consistency, progress)
 
     /**
      * Sets `after`: Waits until this log index is applied, for example that of a write made on
      * another node.
      */
     public fun after(after: Long): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, consistency, progress)
 
     /**
      * Sets `key`: Encrypts the backup with this key, a random string of at least 16 bytes. Only
      * `load` and `restore` can read the result, and they need the same key.
      */
     public fun key(key: String): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, consistency, progress)
+
+    /**
+     * Sets `consistency`: How fresh the backup must be. By default it has every acknowledged
+     * write, whatever the node's level, and so needs a majority. `session` copies this node's
+     * data however old it is, which is the default on a dial-out replica.
+     */
+    public fun consistency(consistency: Consistency): BackupOptions =
+        BackupOptions(format, overwrite, vacuum, compress, after, key, consistency, progress)
 
     /**
      * Sets `progress`: is called periodically, and must not block. An exception from it aborts
      * the backup.
      */
     public fun progress(progress: Consumer<BackupProgress>): BackupOptions =
-        BackupOptions(format, overwrite, vacuum, compress, after, key, progress)
+        BackupOptions(format, overwrite, vacuum, compress, after, key, consistency, progress)
 }
