@@ -12,7 +12,8 @@ use crate::feeds::feed_problem;
 use crate::run::threads;
 
 /// Succeeds if a node runs in `dir` and can serve writes, or with `can_stop`, if writes would
-/// continue without it. A lost feed fails it too, unless it only asks whether the node is `ready`.
+/// continue without it. A lost feed or backups that cannot be complete fail it too, unless it only
+/// asks whether the node is `ready`.
 pub fn health(
     dir: &Path,
     can_stop: bool,
@@ -26,8 +27,10 @@ pub fn health(
     let Status { failures_tolerated, failover_warning, .. } = &status;
     let lost_feed = status.feeds.iter().find(|feed| feed.lost && !ready).and_then(feed_problem);
     let feed_warnings: Vec<_> = status.feeds.iter().filter_map(feed_problem).collect();
-    let not_serving =
-        status.not_serving.as_ref().or(status.database_error.as_ref()).or(lost_feed.as_ref());
+    let is_refusal = |error: &&String| error.starts_with(ErrorCode::ConfigBackups.as_str());
+    let refused_backups = status.backup_error.as_ref().filter(is_refusal).filter(|_| !ready);
+    let loss = lost_feed.as_ref().or(refused_backups);
+    let not_serving = status.not_serving.as_ref().or(status.database_error.as_ref()).or(loss);
     match not_serving {
         _ if can_stop && !status.can_stop => {
             let reason = failover_warning.as_deref().unwrap_or("it is a standalone node");

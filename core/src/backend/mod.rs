@@ -115,8 +115,7 @@ impl Backend {
     pub(crate) fn vfs_options(&self, timeout: Option<Duration>) -> Options {
         let timeout = self.timeout(timeout);
         let fence = self.sql.fence;
-        let defaults = self.sql.pool.mount().default_options();
-        Options { timeout, consistency: Consistency::None, fence, ..defaults }
+        Options { timeout, consistency: Consistency::None, fence }
     }
 
     pub(crate) fn route(&self) -> Route<'_> {

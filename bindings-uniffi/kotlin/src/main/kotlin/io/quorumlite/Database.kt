@@ -289,8 +289,8 @@ public open class Database internal constructor(internal val native: NativeNode,
         write { it.executeScriptFile(path(path, "path"), writeOptions(timeout)).toPublic() }
 
     /**
-     * Writes a consistent backup of this database while the node keeps serving. It includes everything that
-     * this handle has written or read. The file appears only once it is complete and verified.
+     * Writes a consistent backup of this database while the node keeps serving. By default it includes every
+     * acknowledged write. The file appears only once it is complete and verified.
      *
      * ```kotlin
      * val bytes = node.backup("backup.db", overwrite = true).bytes

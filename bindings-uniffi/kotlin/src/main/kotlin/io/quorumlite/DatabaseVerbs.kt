@@ -348,8 +348,8 @@ public abstract class DatabaseVerbs internal constructor() {
     internal abstract suspend fun backup(path: String, options: BackupOptions, progress: (BackupProgress) -> Unit): BackupSummary
 
     /**
-     * Writes a consistent backup of this database while the node keeps serving. It includes everything that
-     * this handle has written or read. The file appears only once it is complete and verified.
+     * Writes a consistent backup of this database while the node keeps serving. By default it includes every
+     * acknowledged write. The file appears only once it is complete and verified.
      *
      * ```kotlin
      * val bytes = node.backup("backup.db", overwrite = true).bytes
