@@ -21,6 +21,7 @@ def assert_refuses_commits(member: Member, reason: str) -> None:
     assert member.read() == before
     assert reason in member.status()["files_warning"]
     assert reason in member.until_line("(CONFIG_FILES)")
+    assert not member.is_healthy()
 
 
 def heed_permissions(member: Member) -> None:

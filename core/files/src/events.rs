@@ -274,6 +274,11 @@ impl Events {
         }
     }
 
+    /// That of the last [`Events::finish`].
+    pub(crate) fn refusal(&self) -> Option<Error> {
+        self.queue.lock().refusal.clone()
+    }
+
     /// Makes the commits that wait now fail.
     pub(crate) fn fail_waiters(&self, error: &Error) {
         let waiters = std::mem::take(&mut self.queue.lock().waiters);

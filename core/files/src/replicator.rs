@@ -85,6 +85,10 @@ impl FolderReplicator for Shared {
         instance.events.barrier()
     }
 
+    fn refusal(&self) -> Option<String> {
+        Some(self.active()?.events.refusal()?.message().to_owned())
+    }
+
     fn warning(&self) -> Option<String> {
         self.notices.text()
     }

@@ -33,6 +33,9 @@ pub trait FolderReplicator: Send + Sync {
     /// As [`FolderReplicator::barrier`], and `INSTANCE_REPLACED` on a standby.
     fn sync_barrier(&self, request: &SyncFiles) -> Result<Option<Barrier>>;
 
+    /// Why all commits fail, if a file that cannot be replicated is the reason.
+    fn refusal(&self) -> Option<String>;
+
     /// See `Status::files_warning`.
     fn warning(&self) -> Option<String>;
 }
@@ -101,6 +104,10 @@ impl Folders {
 
     pub(crate) async fn pass(barrier: Barrier) -> Result<()> {
         barrier.await.map_err(|_| Error::closed())?
+    }
+
+    pub(crate) fn refusal(&self) -> Option<String> {
+        self.replicator.get()?.refusal()
     }
 
     pub(crate) fn warning(&self) -> Option<String> {

@@ -102,7 +102,11 @@ impl Reporter {
             write_lock_waiters: write_locks.waiters + turn_waiters as u64,
             local_read_percent: (100 * local).checked_div(local + remote).map(|share| share as u32),
             failures_tolerated: (!is_dial_out).then(|| tolerance.failures()),
-            database_error: self.databases.files.error(),
+            database_error: self
+                .databases
+                .files
+                .error()
+                .or_else(|| self.databases.files.folders.refusal()),
             kept_files: self.databases.files.kept_files(),
             unreplicated_files: self.databases.files.unreplicated_files(),
             database_warning: self.databases.files.warning(),

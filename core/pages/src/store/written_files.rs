@@ -82,7 +82,8 @@ impl WrittenFiles {
                 tracing::warn!(
                     target: FILES_TARGET,
                     "the application writes to {}, which is not replicated as a database. If it must \
-                     survive a failover, add it with --database on every machine",
+                     survive a failover and is outside --files, add it with --database on every \
+                     machine",
                     path.display()
                 );
             }
