@@ -195,8 +195,8 @@ export interface NodeOptions {
   rqliteDefaults?: boolean | undefined;
   /**
    * Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of this
-   * handle and of its HTTP server. A driver's connection needs that PRAGMA instead. Default:
-   * `false`.
+   * handle and of its HTTP server. Without it, devices and backups get deleted rows. A driver's
+   * connection always starts with it, and can turn it off with that PRAGMA. Default: `true`.
    */
   secureDelete?: boolean | undefined;
   /**

@@ -151,7 +151,8 @@ class Options(TypedDict, total=False):
     and hex literals as rqlite does."""
     secure_delete: bool
     """Overwrites deleted data with zeros, like ``PRAGMA secure_delete``, in the statements of
-    this handle and of its HTTP server. A driver's connection needs that PRAGMA instead."""
+    this handle and of its HTTP server. Without it, devices and backups get deleted rows. A
+    driver's connection always starts with it, and can turn it off with that PRAGMA."""
     exclusive: bool
     """Makes opening fail with ``CONFIG_IN_USE`` if another process has the directory open,
     instead of sharing that process's node. Later processes can still share this one's."""
@@ -298,8 +299,9 @@ _ARGUMENTS = """
             does, in the statements of this handle and of its HTTP server. That server also
             converts dates, booleans and hex literals as rqlite does.
         secure_delete: Overwrites deleted data with zeros, like ``PRAGMA secure_delete``, in the
-            statements of this handle and of its HTTP server. A driver's connection needs that
-            PRAGMA instead.
+            statements of this handle and of its HTTP server. Without it, devices and backups
+            get deleted rows. A driver's connection always starts with it, and can turn it off
+            with that PRAGMA.
         exclusive: Makes opening fail with ``CONFIG_IN_USE`` if another process has the
             directory open, instead of sharing that process's node. Later processes can still
             share this one's.
@@ -389,7 +391,7 @@ def expand_options[F: Callable[..., Any]](function: F) -> F:
         http_hosts: Sequence[str] | None = None,
         http_stored_values: bool = False,
         rqlite_defaults: bool = False,
-        secure_delete: bool = False,
+        secure_delete: bool = True,
         exclusive: bool = False,
         accepted_secrets: Sequence[str] | None = None,
         max_database_bytes: int | None = None,

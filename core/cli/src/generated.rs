@@ -119,10 +119,12 @@ pub struct Flags {
     /// booleans and hex literals as rqlite does.
     #[arg(long, hide_short_help = true)]
     pub rqlite_defaults: bool,
-    /// Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of
-    /// this handle and of its HTTP server. A driver's connection needs that PRAGMA instead.
+    /// Turns off `secure_delete`: Overwrites deleted data with zeros, like `PRAGMA
+    /// secure_delete`, in the statements of this handle and of its HTTP server. Without it,
+    /// devices and backups get deleted rows. A driver's connection always starts with it, and
+    /// can turn it off with that PRAGMA.
     #[arg(long, hide_short_help = true)]
-    pub secure_delete: bool,
+    pub no_secure_delete: bool,
     /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
     /// instead of sharing that process's node. Later processes can still share this one's.
     #[arg(long, hide_short_help = true)]
@@ -257,7 +259,7 @@ impl Flags {
         if let Some(v) = self.rqlite_defaults.then_some(true) {
             out = out.rqlite_defaults(v);
         }
-        if let Some(v) = self.secure_delete.then_some(true) {
+        if let Some(v) = self.no_secure_delete.then_some(false) {
             out = out.secure_delete(v);
         }
         if let Some(v) = self.exclusive.then_some(true) {

@@ -114,7 +114,9 @@ async fn auto_vacuum_changes_when_it_would_in_sqlite() {
 async fn secure_delete_overwrites_what_a_single_write_deletes() {
     for is_secure in [false, true] {
         let dir = tempfile::tempdir().unwrap();
-        let node = Node::open(Config::new(dir.path()).secure_delete(is_secure)).await.unwrap();
+        let config = Config::new(dir.path());
+        let config = if is_secure { config } else { config.secure_delete(false) };
+        let node = Node::open(config).await.unwrap();
         script(&node, "CREATE TABLE t(v); INSERT INTO t VALUES ('confidential'), ('other')").await;
         node.execute("DELETE FROM t WHERE rowid = 1", ()).await.unwrap();
         node.close().await.unwrap();

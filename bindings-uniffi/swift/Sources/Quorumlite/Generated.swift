@@ -258,7 +258,8 @@ public struct Config: Sendable, Hashable {
     /// booleans and hex literals as rqlite does.
     public var rqliteDefaults: Bool
     /// Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of
-    /// this handle and of its HTTP server. A driver's connection needs that PRAGMA instead.
+    /// this handle and of its HTTP server. Without it, devices and backups get deleted rows. A
+    /// driver's connection always starts with it, and can turn it off with that PRAGMA.
     public var secureDelete: Bool
     /// Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
     /// instead of sharing that process's node. Later processes can still share this one's.
@@ -353,7 +354,7 @@ public struct Config: Sendable, Hashable {
         httpHosts: [String] = [],
         httpStoredValues: Bool = false,
         rqliteDefaults: Bool = false,
-        secureDelete: Bool = false,
+        secureDelete: Bool = true,
         exclusive: Bool = false,
         acceptedSecrets: [String] = [],
         maxDatabaseBytes: UInt64? = nil,

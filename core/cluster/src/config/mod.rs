@@ -387,7 +387,8 @@ impl Config {
     }
 
     /// Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of this
-    /// handle and of its HTTP server. A driver's connection needs that PRAGMA instead.
+    /// handle and of its HTTP server. Without it, devices and backups get deleted rows. A driver's
+    /// connection always starts with it, and can turn it off with that PRAGMA.
     pub fn secure_delete(mut self, enabled: bool) -> Self {
         self.secure_delete = enabled;
         self
@@ -554,7 +555,7 @@ impl Config {
                 ..HttpOptions::default()
             },
             rqlite_defaults: false,
-            secure_delete: false,
+            secure_delete: true,
             exclusive: false,
             client_only: false,
             through_socket: false,
@@ -626,7 +627,7 @@ impl Config {
     #[doc(hidden)]
     pub fn settings(&self) -> ConnectionSettings {
         let settings = self.rqlite_defaults.then(sqlite_defaults).unwrap_or_default();
-        settings.with(ConnectionSetting::SecureDelete, self.secure_delete.then_some(true))
+        settings.with(ConnectionSetting::SecureDelete, self.secure_delete)
     }
 
     /// Whether these are the options of a dial-out replica.

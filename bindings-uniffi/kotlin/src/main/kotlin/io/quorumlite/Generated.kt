@@ -263,9 +263,10 @@ public data class Config(
     val rqliteDefaults: Boolean = false,
     /**
      * Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of
-     * this handle and of its HTTP server. A driver's connection needs that PRAGMA instead.
+     * this handle and of its HTTP server. Without it, devices and backups get deleted rows. A
+     * driver's connection always starts with it, and can turn it off with that PRAGMA.
      */
-    val secureDelete: Boolean = false,
+    val secureDelete: Boolean = true,
     /**
      * Makes opening fail with `CONFIG_IN_USE` if another process has the directory open,
      * instead of sharing that process's node. Later processes can still share this one's.

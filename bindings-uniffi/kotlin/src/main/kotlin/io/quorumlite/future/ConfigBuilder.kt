@@ -259,7 +259,8 @@ public class ConfigBuilder(dir: String) {
 
     /**
      * Overwrites deleted data with zeros, like `PRAGMA secure_delete`, in the statements of
-     * this handle and of its HTTP server. A driver's connection needs that PRAGMA instead.
+     * this handle and of its HTTP server. Without it, devices and backups get deleted rows. A
+     * driver's connection always starts with it, and can turn it off with that PRAGMA.
      */
     public fun secureDelete(value: Boolean): ConfigBuilder =
         apply { config = config.copy(secureDelete = value) }
