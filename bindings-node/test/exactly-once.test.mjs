@@ -43,7 +43,7 @@ test("queued writes keep their order, and have results of their own", async (t) 
   const calls = Array.from({ length: 1000 }, (_, i) => node.enqueue(INSERT, [i]));
   const wrong = await node.enqueue("INSERT INTO nowhere VALUES (1)");
   const last = await node.enqueue(INSERT, ["last"], { key: "k", timeoutMs: HANG });
-  await node.flush({ timeoutMs: 30_000 });
+  await assert.rejects(node.flush({ timeoutMs: 30_000 }), /an enqueued write has failed/);
   const writes = await Promise.all(calls);
   const results = await Promise.all(writes.map((write) => write.wait()));
   assert.deepEqual(

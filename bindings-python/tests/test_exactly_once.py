@@ -43,7 +43,8 @@ def test_queued_writes_have_results_of_their_own(node: quorumlite.Node) -> None:
     writes = [node.enqueue(INSERT, [i]) for i in range(1000)]
     wrong = node.enqueue("INSERT INTO nowhere VALUES (1)")
     last = node.enqueue(INSERT, ["last"], key="k", timeout=HANG)
-    node.flush(timeout=30)
+    with pytest.raises(quorumlite.ProgrammingError, match="an enqueued write has failed"):
+        node.flush(timeout=30)
     assert all(write.done for write in writes)
     assert [write.wait().last_insert_rowid for write in writes] == list(range(1, 1001))
     with pytest.raises(quorumlite.ProgrammingError):

@@ -52,7 +52,8 @@ final class ExactlyOnceTests: NodeTestCase {
             writes.append(try await node.enqueue(insert, [i]))
         }
         let wrong = try await node.enqueue("INSERT INTO nowhere VALUES (1)", timeout: 60)
-        try await node.flush(timeout: 30)
+        let flushed: Void? = try? await node.flush(timeout: 30)
+        XCTAssertNil(flushed, "nobody has waited for the wrong write")
         for (i, write) in writes.enumerated() {
             let result = try await write.wait()
             XCTAssertEqual(result.lastInsertRowid, Int64(i + 1))

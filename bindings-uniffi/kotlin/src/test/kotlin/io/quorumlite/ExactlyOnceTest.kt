@@ -51,7 +51,7 @@ internal class ExactlyOnceTest {
             node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
             val writes = (1..1000).map { node.enqueue(insert, it) }
             val wrong = node.enqueue("INSERT INTO nowhere VALUES (:a)", mapOf("a" to 1), timeout = 60.seconds)
-            node.flush(30.seconds)
+            thrown<QuorumliteException.Sql> { node.flush(30.seconds) }
             assertEquals((1L..1000L).toList(), writes.map { it.await().lastInsertRowid })
             thrown<QuorumliteException.Sql> { wrong.await() }
             repeat(1000) { node.enqueue(insert, listOf(it)) }
