@@ -3,11 +3,13 @@ package io.quorumlite
 import java.nio.file.Path
 import java.util.concurrent.LinkedBlockingQueue
 import java.util.concurrent.TimeUnit
+import kotlin.io.path.writeText
 import kotlin.time.Duration.Companion.seconds
 import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.async
 import kotlinx.coroutines.flow.first
 import kotlinx.coroutines.flow.toList
+import kotlinx.coroutines.runBlocking
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertNull
 import org.junit.jupiter.api.Assertions.assertTrue
@@ -35,6 +37,13 @@ internal class ObservabilityTest {
     }
 
     @Test
+    fun `warnings reach the platform's logger by default`() {
+        val ended = jvm("io.quorumlite.ImportWithWarning", dir.toString()).run()
+        assertEquals(0, ended.status, ended.output)
+        assertTrue("foreign keys of b" in ended.output, ended.output)
+    }
+
+    @Test
     fun `log records reach the callback`() = test {
         val records = LinkedBlockingQueue<LogRecord>()
         Quorumlite.startLogging(LogLevel.WARNING) { records.add(it) }
@@ -47,5 +56,15 @@ internal class ObservabilityTest {
         assertEquals(LogLevel.WARNING to "one", refused.level to refused.nodeId)
         Quorumlite.startLogging(LogLevel.OFF)
         node.shutdown()
+    }
+}
+
+internal object ImportWithWarning {
+    @JvmStatic
+    fun main(args: Array<String>) {
+        val dir = Path.of(args[0])
+        val dump = dir.resolve("dump.sql")
+        dump.writeText("CREATE TABLE a(id PRIMARY KEY); CREATE TABLE b(a REFERENCES a);")
+        runBlocking { Quorumlite.open(Config(dir.resolve("n")).copy(importFile = dump.toString())) }
     }
 }
