@@ -248,7 +248,8 @@ Examples:
     },
     /// Start a new cluster from this directory after the old one has permanently lost its majority.
     ///
-    /// Writes that only the lost nodes had are lost. A damaged directory is refused. Read
+    /// It also makes a copy, such as for staging, a cluster of its own. Writes that only the other
+    /// nodes had are not in the new cluster. A damaged directory is refused. Read
     /// docs/runbooks/lost-quorum.md first.
     #[command(after_help = "Example:\n  quorumlite recover data/n3")]
     Recover {
@@ -257,6 +258,16 @@ Examples:
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
+    },
+    /// Let a directory that was moved by copying its files open as the same member.
+    ///
+    /// It is needed only if no majority can confirm the copy, as after moving a whole cluster. Its
+    /// node must not have run since the copy was made, and the original must never run again. Read
+    /// docs/runbooks/copied-directory.md first.
+    #[command(after_help = "Example:\n  quorumlite accept-move data/n1")]
+    AcceptMove {
+        /// The copy of the data directory.
+        dir: PathBuf,
     },
     /// Print a shell completion script.
     #[command(after_help = "\

@@ -116,6 +116,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Members(members) => overview::members(members, json),
         Command::Check { dir } => check::check(&dir, json),
         Command::Recover { dir, yes } => recover::recover(&dir, yes, json),
+        Command::AcceptMove { dir } => recover::accept_move(&dir, json),
         Command::Remove { member, force } => membership::remove(member, force, json),
         Command::Promote(member) => membership::promote(member, json),
         Command::RotateBackupKey(args) => restore::rotate_key(args, json),

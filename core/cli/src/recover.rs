@@ -1,4 +1,5 @@
-//! `quorumlite recover`: starts a new cluster from one directory, after confirmation.
+//! `quorumlite recover`: starts a new cluster from one directory, after confirmation. And
+//! `quorumlite accept-move`, with which a copied directory stays in its cluster.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::path::Path;
@@ -13,6 +14,7 @@ use crate::output::Output;
 
 const QUESTION: &str = "\
 This directory will become a new single-node cluster. Writes that only other nodes had are lost, even if acknowledged.
+If it is a copy for a separate cluster, such as staging, the original is not affected. If it replaces the old cluster:
 Are all other nodes of the old cluster stopped permanently, do you have a copy of this directory, and is no other
 one more recent (a higher term, or in the same term a higher index, above)? Type yes to continue: ";
 
@@ -46,8 +48,18 @@ pub fn recover(dir: &Path, yes: bool, json: bool) -> Result<(), Failure> {
     }
     Ok(writeln!(
         out,
-        "Open it without join, then add the other nodes with join and empty data directories."
+        "Open it, then add the other nodes with join or peers, and with empty data directories."
     )?)
+}
+
+/// Lets the copy `dir` open as the member whose files it has.
+pub fn accept_move(dir: &Path, json: bool) -> Result<(), Failure> {
+    quorumlite::accept_move(dir)?;
+    let mut out = io::stdout();
+    if json {
+        return Ok(writeln!(out, "{}", json!({ "accepted": true }))?);
+    }
+    Ok(writeln!(out, "{} will open as the same member. Never start the original.", dir.display())?)
 }
 
 fn ask(report: &CheckReport) -> Result<(), Failure> {

@@ -97,6 +97,7 @@ fn commands_for_an_existing_database_create_none() {
         ("remove", "n2"),
         ("transfer", "n2"),
         ("recover", "--yes"),
+        ("accept-move", ""),
     ];
     let plain = "dump status members feeds tokens changes bench console check".split(' ');
     for (command, rest) in commands.into_iter().chain(plain.map(|command| (command, ""))) {
@@ -220,7 +221,7 @@ fn every_command_has_help() {
         count += 1;
     }
     let has_files = usize::from(cfg!(target_os = "linux"));
-    assert_eq!(count, 27 + usize::from(cfg!(feature = "http")) + has_files);
+    assert_eq!(count, 28 + usize::from(cfg!(feature = "http")) + has_files);
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
     // The program itself and the eight actions of `databases`, `feeds` and `tokens` also have
