@@ -22,6 +22,10 @@ const PRAGMAS: [(ConnectionSetting, &str); 2] = [
     (ConnectionSetting::SecureDelete, "secure_delete"),
 ];
 
+/// The VFS turns `secure_delete` on, as it does for a driver.
+const ON_BY_DEFAULT: [ConnectionSetting; 2] =
+    [ConnectionSetting::ForeignKeys, ConnectionSetting::SecureDelete];
+
 /// The settings in which the defaults of SQLite and rqlite differ from ours, with their values.
 pub fn sqlite_defaults() -> ConnectionSettings {
     let lenient = ConnectionSettings::default().with(ConnectionSetting::DqsDml, true);
@@ -35,7 +39,7 @@ pub(crate) fn apply(
     new: ConnectionSettings,
 ) -> Result<()> {
     let is_on = |settings: ConnectionSettings, setting| {
-        settings.get(setting).unwrap_or(setting == ConnectionSetting::ForeignKeys)
+        settings.get(setting).unwrap_or(ON_BY_DEFAULT.contains(&setting))
     };
     for (setting, switch) in SWITCHES {
         sqlite.set_db_config(switch, is_on(new, setting)).map_err(convert)?;

@@ -45,6 +45,7 @@ macro_rules! functions {
 functions! {
     sqlite3_close = 16,
     sqlite3_declare_vtab = 50,
+    sqlite3_finalize = 57,
     sqlite3_get_autocommit = 60,
     sqlite3_interrupt = 64,
     sqlite3_last_insert_rowid = 65,
@@ -56,6 +57,7 @@ functions! {
     sqlite3_result_text = 85,
     sqlite3_value_bytes = 103,
     sqlite3_value_text = 109,
+    sqlite3_prepare_v2 = 116,
     sqlite3_create_module_v2 = 119,
     sqlite3_file_control = 127,
     sqlite3_vfs_find = 141,
@@ -78,6 +80,14 @@ functions! {
 #[derive(Clone, Copy)]
 pub(crate) struct Api {
     get_autocommit: unsafe extern "C" fn(*mut sqlite3) -> c_int,
+    prepare: unsafe extern "C" fn(
+        *mut sqlite3,
+        *const c_char,
+        c_int,
+        *mut *mut sqlite3_stmt,
+        *mut *const c_char,
+    ) -> c_int,
+    finalize: unsafe extern "C" fn(*mut sqlite3_stmt) -> c_int,
     malloc: unsafe extern "C" fn(c_int) -> *mut c_void,
     pub(crate) declare_vtab: unsafe extern "C" fn(*mut sqlite3, *const c_char) -> c_int,
     pub(crate) last_insert_rowid: unsafe extern "C" fn(*mut sqlite3) -> i64,
@@ -208,6 +218,8 @@ impl Api {
                 msize: get!("sqlite3_msize")?,
                 interrupt: get!("sqlite3_interrupt")?,
                 get_autocommit: get!("sqlite3_get_autocommit")?,
+                prepare: get!("sqlite3_prepare_v2")?,
+                finalize: get!("sqlite3_finalize")?,
                 malloc: get!("sqlite3_malloc")?,
                 declare_vtab: get!("sqlite3_declare_vtab")?,
                 last_insert_rowid: get!("sqlite3_last_insert_rowid")?,
@@ -238,6 +250,23 @@ impl Api {
         if let Some(auto_extension) = self.auto_extension {
             // SAFETY: the function is an entry point, and this library is never unloaded.
             unsafe { auto_extension(entry_point) };
+        }
+    }
+
+    /// Turns `secure_delete` on for all databases of `db`, and returns whether that has worked.
+    /// SQLite applies this PRAGMA when it compiles it, so it never runs, and no trace shows it.
+    ///
+    /// # Safety
+    /// `db` must be an open connection of this SQLite, which no other thread is using. SQLite calls
+    /// the VFS, so no reference to one of its files may exist.
+    pub(crate) unsafe fn enable_secure_delete(&self, db: *mut sqlite3) -> bool {
+        let sql = c"PRAGMA secure_delete = ON";
+        let mut statement = null_mut();
+        // SAFETY: see above. SQLite accepts null for a statement that it could not compile.
+        unsafe {
+            let code = (self.prepare)(db, sql.as_ptr(), -1, &raw mut statement, null_mut());
+            (self.finalize)(statement);
+            code == ffi::SQLITE_OK
         }
     }
 

@@ -52,13 +52,15 @@ pub(crate) struct Sqlite {
     has_shared_cache: bool,
     /// Set while the connection should get our functions and our table, and lacks them.
     extend: Option<Extend>,
+    /// Set until the connection has got our default for `secure_delete`.
+    lacks_secure_delete: bool,
     busy_handler: Option<(unsafe extern "C" fn(*mut c_void) -> c_int, *mut c_void)>,
 }
 
 impl Sqlite {
     pub(crate) fn new(api: &'static Api, has_shared_cache: bool, extend: Option<Extend>) -> Sqlite {
         let db = std::ptr::null();
-        Sqlite { api, db, has_shared_cache, extend, busy_handler: None }
+        Sqlite { api, db, has_shared_cache, extend, lacks_secure_delete: true, busy_handler: None }
     }
 
     fn running(&self) -> impl Iterator<Item = crate::api::Running<'_>> {
@@ -176,6 +178,35 @@ unsafe fn extend_if_needed(handle: *mut sqlite3_file) {
         {
             // After a failure, a statement that needs them says that they are missing.
             extend(api, db);
+        }
+    }
+}
+
+/// Makes `secure_delete` the default of the connection that uses `handle`, at its first lock or
+/// PRAGMA. Devices copy whole pages, and would otherwise get deleted rows. The application's own
+/// PRAGMA takes effect after this.
+///
+/// # Safety
+/// As for [`extend_if_needed`].
+unsafe fn secure_delete_by_default(handle: *mut sqlite3_file) {
+    // SAFETY: see above. The connection is open, and this thread holds its mutex.
+    unsafe {
+        let Some((_, sqlite)) = Handle::database(handle) else { return };
+        let (api, Some(&db)) = (sqlite.api, sqlite.db.as_ref()) else { return };
+        if !std::mem::take(&mut sqlite.lacks_secure_delete) {
+            return;
+        }
+        // An attached database inherits the setting of the main one, which may be the application's.
+        let main = main_file(api.file_control, db).filter(|main| *main != handle);
+        let main = main.and_then(|main| Handle::database(main));
+        if main.is_some_and(|(_, main)| !main.lacks_secure_delete) {
+            return;
+        }
+        // An authorizer or the lock on a shared cache may refuse it, perhaps only this time.
+        if !api.enable_secure_delete(db)
+            && let Some((_, sqlite)) = Handle::database(handle)
+        {
+            sqlite.lacks_secure_delete = true;
         }
     }
 }
@@ -327,6 +358,7 @@ unsafe extern "C" fn lock(handle: *mut sqlite3_file, level: c_int) -> c_int {
     // SAFETY: see the top of the file.
     unsafe {
         extend_if_needed(handle);
+        secure_delete_by_default(handle);
         on_database(handle, |database, sqlite| database.lock(level, sqlite))
     }
 }
@@ -356,6 +388,7 @@ unsafe extern "C" fn file_control(
     guard(|| unsafe {
         if op == ffi::SQLITE_FCNTL_PRAGMA {
             extend_if_needed(handle);
+            secure_delete_by_default(handle);
         }
         let (database, sqlite) = Handle::database(handle).ok_or(ffi::SQLITE_NOTFOUND)?;
         match op {

@@ -1,0 +1,51 @@
+"""A new device receives no row that was deleted before, whoever has deleted it."""
+
+import contextlib
+from collections.abc import Callable
+
+import pytest
+import quorumlite
+import quorumlite.dbapi2
+from conftest import Fleet
+
+MARKER = "deleted before the token"
+DELETE = "DELETE FROM t WHERE id % 10"
+
+
+def in_session(server: quorumlite.Node) -> None:
+    with server.session() as session:
+        session.execute(DELETE)
+
+
+def in_driver(server: quorumlite.Node) -> None:
+    with contextlib.closing(quorumlite.dbapi2.connect(server)) as connection, connection:
+        connection.execute(DELETE)
+
+
+WAYS: dict[str, Callable[[quorumlite.Node], object]] = {
+    "single write": lambda server: server.execute(DELETE),
+    "transaction": lambda server: server.run_in_transaction(lambda it: it.execute(DELETE)),
+    "script": lambda server: server.execute_script(f"{DELETE}; SELECT 1"),
+    "migration": lambda server: server.migrate([quorumlite.Migration(1, "drop", "DROP TABLE t")]),
+    "session": in_session,
+    "driver": in_driver,
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_new_device_receives_no_deleted_row(fleet: Fleet, way: str) -> None:
+    rows = [[key, MARKER * (key % 300) if key % 10 else "kept"] for key in range(1, 400)]
+    fleet.server.execute_many("INSERT INTO t VALUES (?, ?)", rows)
+    WAYS[way](fleet.server)
+    fleet.device(token=fleet.server.issue_token("ann.phone")).close()
+    files = [path for path in (fleet.dir / "device").rglob("*") if path.is_file()]
+    assert [path.name for path in files if MARKER.encode() in path.read_bytes()] == []
+
+
+@pytest.mark.parametrize("first", ["SELECT * FROM t", "PRAGMA secure_delete = OFF"])
+def test_the_application_can_turn_it_off(node: quorumlite.Node, first: str) -> None:
+    with contextlib.closing(quorumlite.dbapi2.connect(node)) as connection:
+        connection.execute(first)
+        connection.execute("PRAGMA secure_delete = OFF")
+        connection.execute("SELECT * FROM t")
+        assert connection.execute("PRAGMA secure_delete").fetchone() == (0,)
