@@ -95,7 +95,7 @@ impl Restoration {
         let read_entry = Box::new(move |index| read_chunks(&folder, index));
         let log = LogIndexes { purged: applied, applied, logged: applied };
         let store = Store::open(Places::load(dir)?, Vec::new(), log, read_entry)?;
-        store.undo.keep_no_copies();
+        store.undo.keep_no_copies()?;
         Ok(Restoration { store })
     }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::backoff::Backoff;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_transport::Local;
 use tokio_util::sync::CancellationToken;
@@ -57,6 +57,8 @@ pub(crate) async fn enter(
     }
     if replica.identity.token().is_some() {
         consensus.store().work_without_log();
+        let device = consensus.clone();
+        blocking(move || device.store().undo().keep_no_copies()).await?;
         // After a crash, the files have commits that no log applies again.
         replica.memory().session_index.fetch_min(database.applied_index(), Ordering::AcqRel);
     }

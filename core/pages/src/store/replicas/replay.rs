@@ -11,7 +11,8 @@ use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 
 use super::Replicas;
-use crate::files::remove;
+use crate::MAIN;
+use crate::files::{remove, with_suffix};
 use crate::origin::Origin;
 use crate::page::{Pages, Position};
 use crate::proto::State;
@@ -315,12 +316,14 @@ impl Replicas {
             file.change.as_ref().is_none_or(|change| change.was_observed && !change.is_accepted);
         let was_never_ours = !is_ours && !plan.had_checksums;
         let last = plan.commits.last();
+        // Outside the data directory, a file that the log does not know may be the user's own.
+        let keeps_nothing = !self.undo.keeps_copies() && !self.places.has_place(&database.name);
 
         if is_replaced && is_from_elsewhere {
             self.kept.set_aside(&database.name)?;
         } else if is_replaced || is_missing || was_never_ours {
             // What is at the path belongs to another program.
-        } else if !is_ours {
+        } else if !is_ours && !keeps_nothing {
             self.kept.drop_unrecognized(&database.name, &paths)?;
         } else if last.is_some_and(|drop| drop.parts.is_empty()) {
             // A snapshot has skipped the drop, and perhaps the last commits too.
@@ -329,10 +332,23 @@ impl Replicas {
             remove(&paths.database)?;
             remove(&paths.beside("-wal"))?;
         }
+        if keeps_nothing {
+            self.remove_kept_replicas(&database.name)?;
+        }
         self.kept.remove_remains(&paths)?;
         // That is durable, and any later file at this path is a new one.
         if let Some(last) = last {
             database.history.lock().set_synced(last.state.index);
+        }
+        Ok(())
+    }
+
+    /// Removes the damaged replicas of `name` that were set aside. A kept `main.db` may instead be a
+    /// file that the user has put there.
+    fn remove_kept_replicas(&self, name: &str) -> Result<()> {
+        for (path, _) in self.kept.list().iter().filter(|(_, of)| of == name && name != MAIN) {
+            remove(&with_suffix(path, "-wal"))?;
+            remove(path)?;
         }
         Ok(())
     }

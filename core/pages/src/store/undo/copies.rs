@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, UNIX_EPOCH};
 
 use quorumlite_base::env;
@@ -36,6 +38,7 @@ pub(in crate::store) struct Copies {
     /// Oldest first.
     records: Mutex<Vec<Record>>,
     expiring: Mutex<()>,
+    is_enabled: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -59,7 +62,22 @@ impl Copies {
         let paths = files::list(&folder).unwrap_or_default();
         let mut records: Vec<_> = paths.into_iter().filter_map(Record::read).collect();
         records.sort_by_key(|record| record.time);
-        Copies { folder, records: Mutex::new(records), expiring: Mutex::default() }
+        let records = Mutex::new(records);
+        Copies { folder, records, expiring: Mutex::default(), is_enabled: AtomicBool::new(true) }
+    }
+
+    pub(super) fn is_enabled(&self) -> bool {
+        self.is_enabled.load(SeqCst)
+    }
+
+    /// Keeps no further copies, and deletes those that exist.
+    pub(super) fn disable(&self) -> Result<()> {
+        self.is_enabled.store(false, SeqCst);
+        self.records.lock().clear();
+        if self.folder.exists() {
+            files::remove_dir_all(&self.folder).map_err(at(&self.folder))?;
+        }
+        Ok(())
     }
 
     pub(super) fn names(&self) -> BTreeSet<String> {
@@ -121,6 +139,9 @@ impl Copies {
         bytes: u64,
         write: impl FnOnce(&Path) -> Result<()>,
     ) -> Result<()> {
+        if !self.is_enabled() {
+            return Ok(());
+        }
         let partial = self.record(name, version)?.with_file_name(PARTIAL_FILE);
         // The commit that replaces the database needs room too.
         if Space::at(&self.folder).is_some_and(|space| space.free < 2 * bytes + min_free(space)) {
@@ -138,10 +159,11 @@ impl Copies {
         suffixes: &[&str],
     ) -> Result<Option<PathBuf>> {
         let mut last = None;
-        let folder = self.add_record("", 0).map(|record| record.path);
+        let record = self.is_enabled().then(|| self.add_record("", 0));
+        let folder = record.and_then(Result::ok).map(|record| record.path);
         for suffix in suffixes {
             let path = paths.beside(suffix);
-            if let Ok(folder) = &folder
+            if let Some(folder) = &folder
                 && stamp_at(&path).is_some()
             {
                 let target = folder.join(format!("outdated{suffix}"));

@@ -8,8 +8,6 @@ mod copies;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::SeqCst;
 
 use quorumlite_base::error::Result;
 use quorumlite_base::host::files;
@@ -39,7 +37,6 @@ pub struct Undo {
     status: Arc<Status>,
     catalog: Arc<Catalog>,
     copies: Arc<Copies>,
-    keeps_copies: AtomicBool,
     /// As in their file, which is written while this is locked.
     disputes: Mutex<Disputes>,
 }
@@ -56,14 +53,21 @@ impl Undo {
             status: status.clone(),
             catalog: catalog.clone(),
             copies: copies.clone(),
-            keeps_copies: AtomicBool::new(true),
             disputes: Mutex::new(markers::disputes(places.dir())?),
         })
     }
 
-    /// For the restore of a backup, which only repeats old drops.
-    pub(super) fn keep_no_copies(&self) {
-        self.keeps_copies.store(false, SeqCst);
+    /// Deletes the copies, and keeps no more. That is for a device, whose token may have lost the
+    /// database, and for the restore of a backup, which only repeats old drops.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn keep_no_copies(&self) -> Result<()> {
+        self.copies.disable()
+    }
+
+    pub(super) fn keeps_copies(&self) -> bool {
+        self.copies.is_enabled()
     }
 
     /// The copy from the last drop or replacement of `name`, if this machine has it.
@@ -107,7 +111,7 @@ impl Undo {
 
     /// Whether a database at `version` should be saved before it is dropped or replaced.
     pub(super) fn lacks_copy(&self, version: u64) -> bool {
-        self.keeps_copies.load(SeqCst) && version != 0 && self.copies.find(version).is_none()
+        self.keeps_copies() && version != 0 && self.copies.find(version).is_none()
     }
 
     /// Saves the database `name`, whose `writer` is at `version`. If it `is_dropped`, the file
@@ -166,7 +170,7 @@ impl Undo {
             let ended = self.change_disputes(|all| all.retain(|(disputed, _)| disputed != name));
             self.report_failure(ended);
         }
-        if !self.keeps_copies.load(SeqCst) {
+        if !self.keeps_copies() {
             return;
         }
         let new_name = &change.renamed_to;
