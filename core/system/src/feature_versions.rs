@@ -28,6 +28,8 @@ pub const FILES_FEATURE_VERSION: u32 = 2;
 pub const BACKUP_KEY_FEATURE_VERSION: u32 = 2;
 /// From this feature version on, every member stores whether a feed is lossy.
 pub const LOSSY_FEEDS_FEATURE_VERSION: u32 = 3;
+/// From this feature version on, the name of a revoked token keeps its device and its outboxes.
+pub(crate) const REISSUE_FEATURE_VERSION: u32 = 3;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -162,7 +162,7 @@ pub fn changed_keys(results: &[ExecuteResult]) -> u64 {
     value.map_or(0, i64::cast_unsigned)
 }
 
-/// Removes the outboxes of a device whose token is revoked. Its ID is never used again.
+/// Removes the outboxes of a device whose ID is never used again.
 pub(crate) fn forget(rows: &Rows, device: u64) {
     rows.discard_all(Table::Outboxes, &[device]);
     rows.discard_all(Table::Rejections, &[device]);

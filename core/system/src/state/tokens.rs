@@ -1,4 +1,7 @@
 //! The hashes and the rights of device tokens.
+//!
+//! A name stands for one device, also after its token is revoked. So the cluster still knows which
+//! writes of its outbox it has applied when a token of that name is issued again.
 
 use std::collections::BTreeMap;
 
@@ -65,8 +68,16 @@ pub(crate) fn issue(
     all: &mut StoredTokens,
     IssueToken { name, key_hash, may_write, lifetime_us, databases }: IssueToken,
     (index, issued_us): (u64, i64),
-) -> u64 {
-    let device_id = all.get(&name).map_or(index, |earlier| earlier.device_id);
+) -> Result<u64> {
+    let revoked = Table::RevokedDevices.named(&name);
+    let device_id = match (all.get(&name), rows.get(&revoked)?) {
+        (Some(earlier), _) => earlier.device_id,
+        (None, Some(device_id)) => {
+            rows.delete(revoked);
+            device_id
+        }
+        (None, None) => index,
+    };
     let expires_us = lifetime_us.map(|us| issued_us.saturating_add(us));
     let token = StoredToken {
         device_id,
@@ -79,18 +90,29 @@ pub(crate) fn issue(
     };
     rows.put(Table::Tokens.named(&name), &token);
     all.insert(name, token);
-    device_id
+    Ok(device_id)
 }
 
+/// Unless the cluster `keeps_device`, a later token of this name is another device's.
+///
 /// # Errors
 /// `CONFIG_INVALID`.
-pub(crate) fn revoke(rows: &Rows, all: &mut StoredTokens, name: &str) -> Result<()> {
+pub(crate) fn revoke(
+    rows: &Rows,
+    all: &mut StoredTokens,
+    name: &str,
+    keeps_device: bool,
+) -> Result<()> {
     let token = all.remove(name).ok_or_else(|| {
         let message = format!("there is no token {name:?}: tokens() lists them");
         Error::invalid(message)
     })?;
     rows.delete(Table::Tokens.named(name));
-    outboxes::forget(rows, token.device_id);
+    if keeps_device {
+        rows.put(Table::RevokedDevices.named(name), &token.device_id);
+    } else {
+        outboxes::forget(rows, token.device_id);
+    }
     Ok(())
 }
 

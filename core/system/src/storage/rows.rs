@@ -38,6 +38,7 @@ pub(crate) enum Table {
     KeyTotals = b'u',
     View = b'v',
     Owner = b'w',
+    RevokedDevices = b'x',
 }
 
 impl Table {

@@ -41,6 +41,19 @@ fn a_token_ends_when_it_is_replaced_expires_or_is_revoked() {
 }
 
 #[test]
+fn a_revoked_name_keeps_its_device() {
+    let mut r = Replica::new();
+    r.apply(EntryKind::FeatureVersion(crate::feature_versions::REISSUE_FEATURE_VERSION));
+    let revoked = issue(&mut r, 1, true);
+    r.command(Action::RevokeToken("phone".to_owned())).unwrap();
+    r.reopen();
+    assert!(!may_write(&mut r, &revoked));
+    let reissued = issue(&mut r, 2, true);
+    assert_eq!(reissued.id, revoked.id);
+    assert!(may_write(&mut r, &reissued) && !may_write(&mut r, &revoked));
+}
+
+#[test]
 fn a_cluster_that_starts_from_a_backup_has_neither_its_tokens_nor_its_locks() {
     let mut r = Replica::new();
     let device = issue(&mut r, 1, true);

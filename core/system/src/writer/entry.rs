@@ -10,6 +10,7 @@ use quorumlite_base::statement::Rows;
 use quorumlite_pages::proto::State;
 
 use super::Writer;
+use crate::feature_versions::REISSUE_FEATURE_VERSION;
 use crate::outcome::{self, CommandResult};
 use crate::proto::command::Action;
 use crate::proto::{Command, Commits, KeyRotation, Receipts};
@@ -167,13 +168,16 @@ impl Writer {
                 Ok(ClaimResult::Refused { left_us: 0 }.rows())
             }
             Action::IssueToken(token) => {
-                let mut id = 0;
+                let mut id = Ok(0);
                 shared.tokens.send_modify(|all| id = tokens::issue(rows, all, token, at));
-                Ok(Rows::new(vec!["device_id".to_owned()], vec![vec![id.cast_signed().into()]]))
+                Ok(Rows::new(vec!["device_id".to_owned()], vec![vec![id?.cast_signed().into()]]))
             }
             Action::RevokeToken(name) => {
                 let mut revoked = Ok(());
-                shared.tokens.send_modify(|all| revoked = tokens::revoke(rows, all, &name));
+                let keeps_device = self.applied.feature_version() >= REISSUE_FEATURE_VERSION;
+                shared
+                    .tokens
+                    .send_modify(|all| revoked = tokens::revoke(rows, all, &name, keeps_device));
                 revoked.map(no_rows)
             }
             Action::RotateBackupKey(fingerprint) => {

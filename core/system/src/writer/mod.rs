@@ -97,7 +97,7 @@ impl Writer {
         shared.leases.release_all(&shared.rows);
         shared.tokens.send_modify(|all| {
             while let Some(name) = all.keys().next().cloned() {
-                _ = tokens::revoke(&shared.rows, all, &name);
+                _ = tokens::revoke(&shared.rows, all, &name, false);
             }
         });
     }
