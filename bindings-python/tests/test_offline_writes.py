@@ -1,7 +1,6 @@
 """A device's reads show its pending writes, and the cluster decides what becomes of them."""
 
 import contextlib
-import itertools
 import shutil
 import threading
 from collections.abc import Iterator
@@ -18,7 +17,10 @@ SCHEMA = """
     CREATE TABLE line(item INTEGER, text TEXT);
 """
 ADD_NOTE = "INSERT INTO note(text) VALUES (?)"
-ADD_ITEM = "INSERT INTO t(v) VALUES (?)"
+# The cluster may compute another key than the device.
+ADD_ITEM = "INSERT INTO t VALUES ((SELECT coalesce(max(id), 0) + 1 FROM t), ?)"
+APPEND = "INSERT INTO t(v) VALUES (?)"
+APPEND_ONLY = "CREATE TABLE quorumlite_append_only AS SELECT 't' AS name"
 NOTES = "SELECT text FROM note ORDER BY rowid"
 
 
@@ -157,6 +159,7 @@ def test_the_time_and_random_values_stay_the_same(phone: quorumlite.Node, fleet:
 
 
 def test_a_row_is_never_doubled_or_missing(fleet: Fleet, token: str | None) -> None:
+    fleet.server.execute(APPEND_ONLY)
     added, wrong, done = [], [], threading.Event()
 
     def read() -> None:
@@ -171,8 +174,8 @@ def test_a_row_is_never_doubled_or_missing(fleet: Fleet, token: str | None) -> N
         reader.start()
         try:
             for number in range(60):
-                added.append(device.execute(ADD_ITEM, [number]))
-                fleet.server.enqueue(ADD_ITEM, [-1])
+                added.append(device.execute(APPEND, [number]))
+                fleet.server.enqueue(APPEND, [-1])
             assert synchronize(device) == {}
         finally:
             done.set()
@@ -182,10 +185,11 @@ def test_a_row_is_never_doubled_or_missing(fleet: Fleet, token: str | None) -> N
 
 @pytest.mark.parametrize("arrives_as", ["commit", "copy"])
 def test_a_write_whose_answer_was_lost_is_not_doubled(fleet: Fleet, arrives_as: str) -> None:
+    fleet.server.execute(APPEND_ONLY)
     token = fleet.server.issue_token("phone", rights="write")
     with fleet.device(token=token) as device:
         device.suspend()
-        device.outbox.add(ADD_ITEM, ["once"])
+        device.outbox.add(APPEND, ["once"])
     shutil.copytree(fleet.dir / "device", fleet.dir / "unanswered")
     [file] = (fleet.dir / "unanswered").glob("quorumlite.outbox/*.pending")
     content = file.read_bytes()
@@ -234,20 +238,15 @@ def test_a_transaction_whose_reads_have_changed_is_rejected(
     assert table(phone, "note") == table(phone, "t") == []
 
 
-def test_a_hidden_rowid_may_change_unless_it_is_used(phone: quorumlite.Node, fleet: Fleet) -> None:
+def test_a_hidden_rowid_may_change(phone: quorumlite.Node, fleet: Fleet) -> None:
     with phone.transaction() as transaction:
         assert transaction.execute(ADD_NOTE, ["milk"]).last_insert_rowid == 1
         assert transaction.query_value("SELECT last_insert_rowid()") == 1
     phone.execute(
         "UPDATE note SET done = 1 WHERE id = ?", [phone.query_value("SELECT id FROM note")]
     )
-    by_rowid = phone.execute("UPDATE note SET done = 7 WHERE rowid = 1")
-    with phone.transaction() as transaction:
-        rowid = transaction.execute(ADD_NOTE, ["tea"]).last_insert_rowid
-        within = transaction.execute("DELETE FROM note WHERE rowid = ?", [rowid])
     fleet.server.execute(ADD_NOTE, ["other"])
-    rejected = {by_rowid.outbox_id: "OUTBOX_DEPENDENCY", within.outbox_id: "CONFLICT"}
-    assert synchronize(phone) == rejected
+    assert synchronize(phone) == {}
     assert [row[1:] for row in table(phone, "note")] == [("other", 0), ("milk", 1)]
 
 
@@ -265,7 +264,7 @@ def test_no_write_reaches_the_row_that_has_taken_its_key(
         phone.execute("UPDATE line SET text = 'grandchild' WHERE text = 'child'"),
         phone.execute("REPLACE INTO t VALUES (?, 'replaced')", [key]),
     ]
-    phone.execute(ADD_ITEM, [key])
+    phone.execute("INSERT INTO t VALUES (3, ?)", [key])
     phone.execute(ADD_NOTE, ["independent"])
     fleet.server.execute(ADD_ITEM, ["same"])
     assert synchronize(phone) == {write.outbox_id: "OUTBOX_DEPENDENCY" for write in dependents}
@@ -291,86 +290,31 @@ def stalled_outbox(fleet: Fleet, phone: quorumlite.Node, write: str) -> Iterator
         yield
 
 
-def wait_for_key(phone: quorumlite.Node, key: int) -> None:
-    until(lambda: column(phone, "SELECT id FROM t WHERE v = 'mine'") == [key])
-
-
-def assert_key_is_refused(phone: quorumlite.Node, key: int) -> None:
-    with pytest.raises(quorumlite.Error) as refused:
-        phone.execute("UPDATE t SET v = 'changed' WHERE id = ?", [key])
-    assert refused.value.code == "OUTBOX_DEPENDENCY"
-
-
 @pytest.mark.parametrize("restarts", [False, True])
-def test_a_key_that_a_query_has_shown_between_two_commits_is_protected(
-    fleet: Fleet, restarts: bool
-) -> None:
-    # The row of the phone skips the keys 4 and 5.
-    shown = [2, 3, *range(6, 40)]
+def test_a_pending_row_is_never_shown_with_another_key(fleet: Fleet, restarts: bool) -> None:
     with contextlib.ExitStack() as stack:
         phone = stack.enter_context(fleet.device(offline_writes=True))
-        with stalled_outbox(fleet, phone, "INSERT INTO t(v) VALUES ('mine')"):
-            for previous, key in itertools.pairwise([1, *shown]):
-                fleet.server.execute_many(ADD_ITEM, [["theirs"]] * (key - previous))
-                wait_for_key(phone, key)
+        with stalled_outbox(fleet, phone, ADD_ITEM.replace("?", "'mine'")):
+            assert table(phone, "t") == [(1, "mine")]
+            fleet.server.execute(ADD_ITEM, ["theirs"])
+            until(lambda: column(phone, "SELECT v FROM t", confirmed=True))
             if restarts:
                 phone.close()
                 phone = stack.enter_context(fleet.device(offline_writes=True))
-            for key in shown:
-                assert_key_is_refused(phone, key)
-            phone.execute("UPDATE t SET v = 'independent' WHERE id = 4")
+            assert table(phone, "t") == [(1, "theirs")]
+            with pytest.raises(quorumlite.Error) as refused:
+                phone.execute("UPDATE t SET v = 'changed' WHERE id = 1")
+            assert refused.value.code == "OUTBOX_DEPENDENCY"
         assert synchronize(phone) == {}
-    changed = fleet.server.query("SELECT id, v FROM t WHERE v != 'theirs'")
-    assert [tuple(row) for row in changed] == [(4, "independent"), (39, "mine")]
+    assert table(fleet.server, "t") == [(1, "theirs"), (2, "mine")]
 
 
-def test_every_key_is_protected_if_the_file_of_shown_keys_is_damaged(fleet: Fleet) -> None:
-    with contextlib.ExitStack() as stack:
-        phone = stack.enter_context(fleet.device(offline_writes=True))
-        with stalled_outbox(fleet, phone, "INSERT INTO t(v) VALUES ('mine')"):
-            for key in 2, 3:
-                fleet.server.execute(ADD_ITEM, ["theirs"])
-                wait_for_key(phone, key)
-            phone.close()
-            file = fleet.dir / "device" / "quorumlite.outbox" / "shown"
-            file.write_bytes(file.read_bytes()[:-1])
-            # The first start replaces the file, and the second must not forget the damage.
-            for _ in range(2):
-                phone.close()
-                phone = stack.enter_context(fleet.device(offline_writes=True))
-                assert_key_is_refused(phone, 2)
-            phone.execute(ADD_ITEM, ["appended"])
-        assert synchronize(phone) == {}
-        phone.execute("UPDATE t SET v = 'changed' WHERE id = 3")
-        assert synchronize(phone) == {}
-    assert column(fleet.server, "SELECT v FROM t") == ["theirs", "theirs", "changed", "appended"]
-
-
-def test_a_shown_key_is_protected_after_the_row_has_its_first_key_again(fleet: Fleet) -> None:
-    write = "INSERT INTO t(v) VALUES ('mine')"
-    with fleet.device(offline_writes=True) as phone, stalled_outbox(fleet, phone, write):
-        fleet.server.execute(ADD_ITEM, ["theirs"])
-        wait_for_key(phone, 2)
-        fleet.server.execute("DELETE FROM t")
-        wait_for_key(phone, 1)
-        assert_key_is_refused(phone, 2)
-        phone.execute("UPDATE t SET v = 'changed' WHERE id = 1")
-
-
-def test_the_key_of_a_write_that_first_inserted_nothing_is_protected(fleet: Fleet) -> None:
+def test_a_write_that_first_inserted_nothing_shows_no_key(fleet: Fleet) -> None:
     write = "INSERT INTO t(v) SELECT 'mine' FROM t LIMIT 1"
     with fleet.device(offline_writes=True) as phone, stalled_outbox(fleet, phone, write):
         fleet.server.execute(ADD_ITEM, ["theirs"])
-        wait_for_key(phone, 2)
-        assert_key_is_refused(phone, 2)
-
-
-def test_all_keys_of_a_write_are_protected_if_they_have_gaps(fleet: Fleet) -> None:
-    write = "INSERT INTO t(id, v) VALUES (NULL, 'mine'), (1000, 'chosen')"
-    with fleet.device(offline_writes=True) as phone, stalled_outbox(fleet, phone, write):
-        fleet.server.execute(ADD_ITEM, ["theirs"])
-        wait_for_key(phone, 2)
-        assert_key_is_refused(phone, 1)
+        until(lambda: column(phone, "SELECT v FROM t", confirmed=True))
+        assert table(phone, "t") == [(1, "theirs")]
 
 
 def test_dependent_writes_are_applied_if_the_key_stays(
@@ -408,7 +352,7 @@ def test_a_rejected_insert_takes_only_its_dependents_along(
 
 ITEM = "CREATE TABLE item(id INTEGER PRIMARY KEY, v);"
 PART = "CREATE TABLE part(item REFERENCES item);"
-MINE = "INSERT INTO item(v) VALUES ('mine')"
+MINE = "INSERT INTO item SELECT coalesce(max(id), 0) + 1, 'mine' FROM item"
 THEIRS = "INSERT INTO item(v) VALUES ('theirs')"
 EDIT = "UPDATE item SET v = 'edited' WHERE id = 1"
 # The schema, the device's insert, the server's write, and the device's dependent write.
@@ -421,7 +365,7 @@ DEPENDENCIES = {
     ),
     "key among given ones": (
         ITEM + "INSERT INTO item VALUES (0, 'old')",
-        "INSERT INTO item(id) VALUES (-5), (NULL), (100)",
+        "INSERT INTO item(id) VALUES (-5), ((SELECT max(id) + 1 FROM item)), (100)",
         THEIRS,
         EDIT,
     ),

@@ -16,6 +16,12 @@ from conftest import HANG, Fleet, RunPython, check, until
 INSERT = "INSERT INTO t(v) VALUES (?)"
 
 
+@pytest.fixture
+def fleet(fleet: Fleet) -> Fleet:
+    fleet.server.execute("CREATE TABLE quorumlite_append_only AS SELECT 't' AS name")
+    return fleet
+
+
 def values(node: quorumlite.Node) -> list[object]:
     return [row[0] for row in node.query("SELECT v FROM t ORDER BY id")]
 
@@ -45,7 +51,7 @@ def test_pending_and_rejected_writes_survive_restarts(fleet: Fleet) -> None:
         with fleet.device() as device:
             ids += [device.outbox.add(INSERT, [i]) for i in range(1, 20)]
             assert [write.id for write in device.outbox.pending()] == ids
-            assert values(device) == [None, 0, b"\0", *range(1, 20)]
+            assert values(device) == [0, b"\0", None, *range(1, 20)]
             with pytest.raises(quorumlite.TimeoutError, match="OFFLINE"):
                 device.outbox.flush(timeout=0.05)
             with pytest.raises(quorumlite.ConfigError, match="pending"):
@@ -142,7 +148,7 @@ def outbox_rows(fleet: Fleet) -> int:
         return int(system.execute(sql).fetchone()[0])
 
 
-def test_renewing_a_token_keeps_the_outbox_and_revoking_removes_it(fleet: Fleet) -> None:
+def test_renewing_or_reissuing_a_token_keeps_the_outbox(fleet: Fleet) -> None:
     def issue(name: str) -> str:
         return fleet.server.issue_token(name, rights="write")
 
@@ -161,11 +167,75 @@ def test_renewing_a_token_keeps_the_outbox_and_revoking_removes_it(fleet: Fleet)
             assert (values(device), rejections(device)) == (["first"], [])
     assert outbox_rows(fleet) == 1
     fleet.server.revoke_token("phone")
-    assert outbox_rows(fleet) == 0
     with fleet.device("reissued", token=issue("phone")) as device:
         send(device, "second")
-        assert rejections(device) == [(first, "OUTBOX_MAYBE_APPLIED")]
-        assert values(device) == ["first", "second"]
+        assert (values(device), rejections(device)) == (["first", "second"], [])
+
+
+@pytest.mark.parametrize("given_to", ["set_token", "open"])
+def test_writes_are_delivered_after_a_token_is_revoked_and_reissued(
+    fleet: Fleet, given_to: str
+) -> None:
+    device = fleet.device(token=fleet.server.issue_token("ann.till", rights="write"))
+    device.suspend()
+    for sale in range(20):
+        if sale == 10:
+            fleet.server.revoke_token("ann.till")
+            device.resume()
+        device.outbox.add(INSERT, [sale])
+    assert fleet.server.tokens() == []
+    token = fleet.server.issue_token("ann.till", rights="write")
+    if given_to == "set_token":
+        device.set_token(token)
+    else:
+        device.close()
+        device = fleet.device(token=token)
+    with device:
+        device.outbox.flush()
+        device.sign_out()
+    assert values(fleet.server) == list(range(20))
+
+
+def refusal_of_a_write(device: quorumlite.Node) -> str | None:
+    try:
+        device.outbox.add(INSERT, ["refused"])
+    except quorumlite.Error as error:
+        return error.code
+    return None
+
+
+def is_refused(device: quorumlite.Node) -> bool:
+    with pytest.raises(quorumlite.Error) as failed:
+        device.outbox.flush(timeout=0.1)
+    return failed.value.code == "FORBIDDEN_CLUSTER"
+
+
+@pytest.mark.parametrize("has_token", [True, False])
+def test_a_device_that_can_never_deliver_accepts_no_writes(fleet: Fleet, has_token: bool) -> None:
+    token = fleet.server.issue_token("ann.till", rights="write") if has_token else None
+    [pending] = add_offline(fleet, "pending", token=token)
+    with fleet.offline():
+        quorumlite.recover_lost_quorum(fleet.dir / "server")
+    with fleet.device(token=token) as device:
+        until(lambda: is_refused(device))
+        assert refusal_of_a_write(device) == "FORBIDDEN_CLUSTER"
+    with fleet.offline(), fleet.device(token=token) as device:
+        assert refusal_of_a_write(device) == "FORBIDDEN_CLUSTER"
+        assert [write.id for write in device.outbox.pending()] == [pending]
+
+
+def test_a_device_writes_again_when_it_has_found_its_own_cluster(fleet: Fleet) -> None:
+    add_offline(fleet, "pending")
+    with fleet.offline():
+        options = {"listen": fleet.address, "secret": fleet.SECRET}
+        with quorumlite.open(fleet.dir / "staging", **options), fleet.device() as device:
+            until(lambda: is_refused(device))
+    with fleet.device() as device:
+        until(lambda: device.status().connected)
+        send(device, "later")
+    with fleet.offline(), fleet.device() as device:
+        device.outbox.add(INSERT, ["offline"])
+        assert values(device) == ["pending", "later", "offline"]
 
 
 def test_the_rights_of_a_token_apply(fleet: Fleet) -> None:

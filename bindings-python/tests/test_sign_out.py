@@ -1,6 +1,7 @@
 """One user's data on a device: renewing its token, and signing out."""
 
 import sqlite3
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
@@ -28,8 +29,13 @@ def issue(fleet: Fleet, user: str) -> str:
 
 
 def files_with(text: str, dir: Path) -> list[str]:
-    files = (path for path in dir.rglob("*") if path.is_file())
-    return [path.name for path in files if text.encode() in path.read_bytes()]
+    found = []
+    for path in dir.rglob("*"):
+        # An open node may delete it meanwhile.
+        with suppress(FileNotFoundError):
+            if path.is_file() and text.encode() in path.read_bytes():
+                found.append(path.name)
+    return found
 
 
 def fails_with(code: str, call: object, *arguments: object, **options: object) -> None:
@@ -54,6 +60,12 @@ def test_signing_out_leaves_nothing_of_the_user(fleet: Fleet, tokens: dict[str, 
     device.outbox.flush()
     with fleet.device(token=tokens["ann"]):
         fails_with("CONFIG_IN_USE", device.sign_out)
+    fails_with("CONFIG_PENDING_WRITES", device.sign_out)
+    device.close()
+    fails_with("CONFIG_PENDING_WRITES", quorumlite.sign_out, fleet.dir / "device")
+    device = fleet.device(token=tokens["ann"])
+    [rejected] = device.outbox.rejected()
+    device.outbox.dismiss(rejected.id)
     device.sign_out()
 
     assert device.closed
@@ -64,6 +76,44 @@ def test_signing_out_leaves_nothing_of_the_user(fleet: Fleet, tokens: dict[str, 
     with fleet.device(token=tokens["bob"]) as device:
         assert device.query_value("SELECT v FROM t") == "private to bob"
         assert device.outbox.rejected() == []
+
+
+@pytest.mark.parametrize("cause", ["new token", "drop", "drop while offline"])
+@pytest.mark.parametrize("name", ["teams/1", "teams/*"])
+def test_a_device_keeps_no_replica_of_a_database_that_it_has_lost(
+    fleet: Fleet, tokens: dict[str, str], name: str, cause: str
+) -> None:
+    dir = fleet.dir / "device"
+    team = fleet.server.create_database("teams/1")
+    team.execute_batch(["CREATE TABLE t(v)", (INSERT, ["private to the team"])])
+    token = fleet.server.issue_token("ann", rights="write", databases=["users/ann", name])
+    with fleet.device(token=token, offline_writes=True) as device:
+        assert files_with("private to the team", dir)
+        if cause != "drop":
+            device.suspend()
+            device.database("teams/1").execute(INSERT, ["typed by ann"])
+        if cause == "new token":
+            device.set_token(issue(fleet, "ann"))
+        else:
+            fleet.server.drop_database("teams/1")
+        device.resume()
+        device.outbox.flush()
+        until(lambda: device.databases() == ["users/ann"])
+        until(lambda: not files_with("private to the team", dir))
+        rejected = [write.statements for write in device.outbox.rejected()]
+        assert rejected == ([] if cause == "drop" else [((INSERT, ("typed by ann",)),)])
+    assert files_with("private to the team", dir) == []
+
+
+def test_a_device_deletes_the_dropped_databases_of_version_0_4(
+    fleet: Fleet, tokens: dict[str, str]
+) -> None:
+    fleet.device(token=tokens["ann"]).close()
+    record = fleet.dir / "device" / "databases" / "dropped" / f"{time.time_ns() // 1000}-0"
+    record.mkdir(parents=True)
+    (record / "outdated").write_text("private to the team")
+    with fleet.offline(), fleet.device(token=tokens["ann"]):
+        assert not record.exists()
 
 
 def test_an_open_connection_stops_reading(fleet: Fleet, tokens: dict[str, str]) -> None:

@@ -70,6 +70,8 @@ class Scenario:
     def __init__(self, program, cluster):
         self.program, self.cluster = program, cluster
         self.on_cluster("CREATE TABLE note(id INTEGER PRIMARY KEY, text TEXT)")
+        self.on_cluster("CREATE TABLE quorumlite_append_only(name TEXT PRIMARY KEY)")
+        self.on_cluster("INSERT INTO quorumlite_append_only VALUES ('note')")
         self.on_cluster("CREATE TABLE photo(data BLOB)")
         self.on_cluster("CREATE VIRTUAL TABLE search USING fts5(text)")
         self.on_cluster("INSERT INTO search VALUES ('Buy milk'), ('Call Ann')")

@@ -221,9 +221,10 @@ export class NodeVerbs extends Database {
    * opened with. In a name, `*` stands for any text, and never matches `main`. The cluster
    * keeps only the token's hash, so it cannot be shown again.
    *
-   * `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is replaced
-   * and the device keeps its outbox. `expiresMs` is the lifetime from now; by default there is
-   * no limit. With `rights` set to `write`, the device may also change rows in any table.
+   * `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. It stands for one user on one
+   * device, also after it is revoked. If it exists, its token is replaced and the device keeps
+   * its data and its outbox. `expiresMs` is the lifetime from now; by default there is no
+   * limit. With `rights` set to `write`, the device may also change rows in any table.
    *
    * @throws {@link QuorumliteError} `Config` (`CONFIG_INVALID`) for an invalid name, lifetime
    * or list, or a node without a secret or certificates. Otherwise as `Database.execute`; after
@@ -237,7 +238,8 @@ export class NodeVerbs extends Database {
 
   /**
    * Revokes the token `name`. No later write of the device is applied, and each member closes
-   * its connections when it applies the revocation. The device keeps the data that it has.
+   * its connections when it applies the revocation. The device keeps the data that it has, and
+   * sends its pending writes if it gets another token of this name.
    *
    * @throws {@link QuorumliteError} `Config` (`CONFIG_INVALID`) if there is no such token.
    * Otherwise as `Database.execute`.
@@ -278,11 +280,12 @@ export class NodeVerbs extends Database {
   /**
    * Closes this dial-out replica, and removes its databases and its outbox from the device. No
    * copy is kept. The directory can then be opened with any token. It fails while writes are
-   * pending, unless `discard_pending` is set. The token stays valid until it is revoked.
+   * pending or rejected, unless `discard_pending` is set. The token stays valid until it is
+   * revoked.
    *
-   * @throws {@link QuorumliteError} `Config` if writes are pending (`CONFIG_PENDING_WRITES`),
-   * if the node has other handles or connections (`CONFIG_IN_USE`), or if it is no dial-out
-   * replica (`CONFIG_INVALID`). The node stays open then.
+   * @throws {@link QuorumliteError} `Config` if writes are pending or rejected
+   * (`CONFIG_PENDING_WRITES`), if the node has other handles or connections (`CONFIG_IN_USE`),
+   * or if it is no dial-out replica (`CONFIG_INVALID`). The node stays open then.
    */
   async signOut(options?: types.SignalOptions & { discardPending?: boolean | undefined; }): Promise<void> {
     const o = check.options(options, "signOut", ['discardPending', 'signal']);

@@ -478,7 +478,7 @@ pub struct OutboxRecord {
     /// The tables that it may change, in lower case. None are listed if it may change any.
     #[prost(string, repeated, tag = "9")]
     pub tables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What it has inserted on the device, into tables whose rowid is their key. This is not sent.
+    /// What it has inserted on the device, into tables with an INTEGER PRIMARY KEY. This is not sent.
     #[prost(message, repeated, tag = "10")]
     pub rowids: ::prost::alloc::vec::Vec<Rowids>,
 }
@@ -517,19 +517,6 @@ pub struct DecidedWrite {
     /// See `Receipt.changed_keys`.
     #[prost(uint64, tag = "5")]
     pub changed_keys: u64,
-}
-/// The rowids that a device's reads have shown for pending writes, besides those in their records.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ShownKeys {
-    #[prost(message, repeated, tag = "1")]
-    pub writes: ::prost::alloc::vec::Vec<ShownWrite>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ShownWrite {
-    #[prost(uint64, tag = "1")]
-    pub sequence: u64,
-    #[prost(message, repeated, tag = "2")]
-    pub rowids: ::prost::alloc::vec::Vec<Rowids>,
 }
 /// Asks which writes of an outbox a copy of a database has. The answer is the same message, in which
 /// each of the epochs has the sequence number of its last such write, or 0.

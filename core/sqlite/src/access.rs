@@ -1,6 +1,7 @@
 //! [`Access`]: what a statement does, as the authorizer has seen it during the compilation.
 
 use std::collections::BTreeSet;
+use std::ffi::c_int;
 
 use rusqlite::ffi;
 
@@ -44,6 +45,30 @@ pub struct Access {
     pub(crate) altered: Option<(String, String)>,
     /// Whether it is `PRAGMA database_list`.
     pub(crate) lists_files: bool,
+}
+
+/// One way in which a statement reads or changes a table of the main database.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TableUse {
+    pub(crate) table: String,
+    /// The authorizer's code, such as `SQLITE_READ`.
+    pub(crate) code: c_int,
+    /// A rowid is called `ROWID`, unless it is the INTEGER PRIMARY KEY.
+    pub(crate) column: String,
+    /// The trigger or view that it comes from.
+    pub(crate) accessor: Option<String>,
+}
+
+impl TableUse {
+    pub(crate) fn of(action: &Action<'_>) -> Option<TableUse> {
+        let is_table = action.changes_rows() || action.code == ffi::SQLITE_READ;
+        (is_table && action.database == "main").then(|| TableUse {
+            table: action.first.to_owned(),
+            code: action.code,
+            column: action.second.unwrap_or_default().to_owned(),
+            accessor: action.accessor.map(str::to_owned),
+        })
+    }
 }
 
 impl Access {

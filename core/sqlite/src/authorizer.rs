@@ -13,6 +13,9 @@ use crate::sql::{INSPECTING_PRAGMAS, is_one_of, starts_with};
 /// The savepoint around each request on the leader.
 pub(crate) const REQUEST_SAVEPOINT: &str = "quorumlite_request";
 
+/// The name of the table that lists the append-only tables, in its column `name`.
+pub(crate) const APPEND_ONLY_TABLE: &str = "quorumlite_append_only";
+
 /// Their effect belongs to the transaction.
 const WRITING_PRAGMAS: &[&str] =
     &["application_id", "defer_foreign_keys", "incremental_vacuum", "optimize", "user_version"];
@@ -175,7 +178,8 @@ impl Action<'_> {
             // SQLite reports a change of its schema table when it connects a virtual table.
             ffi::SQLITE_UPDATE if self.first == "sqlite_master" => true,
             _ if self.changes_rows() => {
-                !is_reserved && !is_one_of(self.first, &[CONDITIONS_TABLE, "quorumlite_migrations"])
+                let own = [CONDITIONS_TABLE, APPEND_ONLY_TABLE, "quorumlite_migrations"];
+                !is_reserved && !is_one_of(self.first, &own)
             }
             ffi::SQLITE_PRAGMA => {
                 !is_one_of(self.first, WRITING_PRAGMAS)

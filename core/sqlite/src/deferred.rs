@@ -3,10 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::ffi::c_int;
+use std::ops::Range;
 
 use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_vfs::with_recorded;
 use rusqlite::ffi;
+
+/// The keys that a device gives to the pending rows of append-only tables. They sort last, name no
+/// row on the cluster, and are NULL in the results of the native API.
+pub(crate) const PLACEHOLDERS: Range<i64> = 0x7fff_fffe_0000_0000..0x7fff_fffe_1000_0000;
 
 /// What a write has fixed when it was added to the outbox.
 #[derive(Debug, Clone, Default, PartialEq)]

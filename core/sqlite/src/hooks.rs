@@ -4,6 +4,7 @@
 //! connection. All unsafe code here relies on that.
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeSet;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use rusqlite::ffi::{self, sqlite3};
 
-use crate::access::Access;
+use crate::access::{Access, TableUse};
 use crate::admission::Deadline;
 use crate::authorizer::Action;
 use crate::deferred::RowLog;
@@ -34,6 +35,8 @@ pub(crate) struct Hooks {
     pub(crate) unlisted: OnceCell<Unlisted>,
     /// What the statement does that is being compiled, if the connection has asked for that.
     pub(crate) access: RefCell<Option<Access>>,
+    /// The same in more detail, which only the checks of an offline write ask for.
+    pub(crate) uses: RefCell<Option<BTreeSet<TableUse>>>,
     /// Why a callback has made the statement fail.
     pub(crate) failure: RefCell<Option<Error>>,
     call: RefCell<Option<CallLimits>>,
@@ -187,6 +190,9 @@ unsafe extern "C" fn authorize(
     };
     if let Some(access) = access.as_mut() {
         access.note(&action);
+        if let Some(uses) = hooks.uses.borrow_mut().as_mut() {
+            uses.extend(TableUse::of(&action));
+        }
     }
     if action.is_ignored(hooks.policy.get()) {
         return ffi::SQLITE_IGNORE;

@@ -29,6 +29,7 @@ mod guards;
 mod hooks;
 mod inspect;
 mod memory;
+mod offline;
 mod per_database;
 mod plain_file;
 mod policy;

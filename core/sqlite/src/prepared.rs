@@ -11,9 +11,11 @@ use std::sync::Arc;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{DeclaredTypes, Rows};
 use quorumlite_base::value::Value;
+use quorumlite_vfs::Native;
 use rusqlite::ffi::{self, sqlite3, sqlite3_stmt};
 
 use crate::access::Access;
+use crate::deferred::PLACEHOLDERS;
 use crate::error::{from_code, last_error};
 use crate::guards::redaction::Redaction;
 use crate::sql::{Pragma, begins_with};
@@ -142,7 +144,12 @@ impl Prepared {
                 length => Ok(std::slice::from_raw_parts(start, length)),
             };
             Ok(match ffi::sqlite3_column_type(handle, column) {
-                ffi::SQLITE_INTEGER => Value::Integer(ffi::sqlite3_column_int64(handle, column)),
+                ffi::SQLITE_INTEGER => {
+                    let integer = ffi::sqlite3_column_int64(handle, column);
+                    let is_placeholder = PLACEHOLDERS.contains(&integer)
+                        && Native::reads_pending_writes(ffi::sqlite3_db_handle(handle));
+                    if is_placeholder { Value::Null } else { Value::Integer(integer) }
+                }
                 ffi::SQLITE_FLOAT => Value::Real(ffi::sqlite3_column_double(handle, column)),
                 ffi::SQLITE_BLOB => {
                     Value::Blob(bytes(ffi::sqlite3_column_blob(handle, column).cast())?.to_vec())

@@ -10,7 +10,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{
-    Access, Connection, Control, Digest, Limits, Observed, Schema, Step, digest_error,
+    Access, Connection, Control, Digest, Limits, Observed, Outcome, Schema, Step, digest_error,
 };
 use quorumlite_vfs::{CONDITIONS_TABLE, with_recorded};
 
@@ -33,6 +33,10 @@ pub(super) struct Record {
     /// A statement uses both temporary and replicated tables, so the leader cannot run it.
     pub(super) needs_connection: bool,
     is_on_device: bool,
+    /// It will commit to the outbox.
+    is_offline: bool,
+    /// The last SQL that has kept the rules of offline writes, and whether it chooses a hidden key.
+    checked: Option<(String, bool)>,
 }
 
 struct Entry {
@@ -46,8 +50,8 @@ struct Entry {
 }
 
 impl Record {
-    pub(super) fn new(is_on_device: bool) -> Record {
-        Record { is_on_device, ..Record::default() }
+    pub(super) fn new(is_on_device: bool, is_offline: bool) -> Record {
+        Record { is_on_device, is_offline, ..Record::default() }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -78,12 +82,15 @@ impl Record {
             .is_some_and(|pragma| !pragma.is_stored() && pragma.name != "defer_foreign_keys");
         let is_only_temporary = access.uses_temporary && !access.writes_main();
         let is_local = is_no_op || is_only_temporary || is_local_pragma;
+        let is_offline_write = self.is_offline && (self.has_writes || access.writes_main());
+        let hides_key =
+            is_offline_write && self.check_offline(connection, &statement.sql, limits)?;
         let now = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
         let timestamp_us = now.as_micros() as i64;
         let seed = env::random::u64().unwrap_or_default();
         let mut digest = Digest::new(&statement.sql);
         let old_rowid = connection.last_insert_rowid();
-        let outcome = with_recorded(timestamp_us, seed, || {
+        let mut outcome = with_recorded(timestamp_us, seed, || {
             let mut sink = sink.map(|sink| {
                 |rows: Rows| {
                     digest.add(&rows);
@@ -97,6 +104,10 @@ impl Record {
                 sink.as_mut().map(|sink| sink as _),
             )
         });
+        if hides_key {
+            connection.clear_last_insert_rowid();
+            outcome = outcome.map(|outcome| Outcome { last_insert_rowid: 0, ..outcome });
+        }
         let seen = match &outcome {
             Ok(_) if is_no_op || is_local && access.pragma.is_some() => Observed::default(),
             Ok(outcome) => {
@@ -124,6 +135,21 @@ impl Record {
         let counts = result.as_ref().ok().map(|result| result.counts.clone());
         self.push(Entry { statement, step, counts, is_local, is_own: false });
         result
+    }
+
+    /// See [`Connection::check_offline_statement`]. A batch often runs one statement for many rows.
+    fn check_offline(
+        &mut self,
+        connection: &mut Connection,
+        sql: &str,
+        limits: &Limits,
+    ) -> Result<bool> {
+        if let Some((_, hides_key)) = self.checked.as_ref().filter(|(checked, _)| checked == sql) {
+            return Ok(*hides_key);
+        }
+        let hides_key = connection.check_offline_statement(sql, limits)?;
+        self.checked = Some((sql.to_owned(), hides_key));
+        Ok(hides_key)
     }
 
     /// Adds a statement of our own, which has run already and has no result to compare.

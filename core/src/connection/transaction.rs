@@ -36,7 +36,8 @@ impl State {
         }
         let now = env::now();
         let cancel = limits.cancel.clone();
-        let record = is_recorded.then(|| Record::new(self.node.is_dial_out()));
+        let is_offline = self.node.sql().offline_writes && self.key.is_none();
+        let record = is_recorded.then(|| Record::new(self.node.is_dial_out(), is_offline));
         self.open = Some(Open {
             mode,
             record,

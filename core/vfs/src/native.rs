@@ -59,6 +59,16 @@ impl Native {
         self.connection().shows_pending_writes = shows_pending_writes;
     }
 
+    /// Whether the transaction of `db` reads pending writes. A running statement can ask that.
+    ///
+    /// # Safety
+    /// `db` must be an open connection of the bundled SQLite, which is not in a call.
+    pub unsafe fn reads_pending_writes(db: *mut sqlite3) -> bool {
+        // SAFETY: see above.
+        let main = unsafe { Handle::main_of(ffi::sqlite3_file_control, db) };
+        main.is_some_and(|connection| connection.has_overlay())
+    }
+
     /// Takes a snapshot, and returns its state. Until [`Native::end_draft`], all transactions read
     /// that snapshot with the result of `overlay` on top, and commit to the latter.
     pub fn begin_draft(&mut self, overlay: impl FnOnce(State) -> Overlay) -> Result<State> {

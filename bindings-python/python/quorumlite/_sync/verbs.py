@@ -258,10 +258,10 @@ class NodeVerbs(Handle[_quorumlite.NativeNode]):
         opened with. In a name, ``*`` stands for any text, and never matches ``main``. The cluster
         keeps only the token's hash, so it cannot be shown again.
 
-        ``name`` has 1 to 64 characters from ``a-z A-Z 0-9 . _ -``. If it exists, its token is
-        replaced and the device keeps its outbox. ``expires`` is the lifetime from now; by default
-        there is no limit. With ``rights`` set to ``write``, the device may also change rows in any
-        table.
+        ``name`` has 1 to 64 characters from ``a-z A-Z 0-9 . _ -``. It stands for one user on one
+        device, also after it is revoked. If it exists, its token is replaced and the device
+        keeps its data and its outbox. ``expires`` is the lifetime from now; by default there is
+        no limit. With ``rights`` set to ``write``, the device may also change rows in any table.
 
         Durations are in seconds.
 
@@ -276,7 +276,7 @@ class NodeVerbs(Handle[_quorumlite.NativeNode]):
     def revoke_token(self, name: str) -> None:
         """Revokes the token ``name``. No later write of the device is applied, and each member
         closes its connections when it applies the revocation. The device keeps the data that it
-        has.
+        has, and sends its pending writes if it gets another token of this name.
 
         Raises:
             Error: ``ConfigError`` (``CONFIG_INVALID``) if there is no such token. Otherwise as
@@ -309,11 +309,12 @@ class NodeVerbs(Handle[_quorumlite.NativeNode]):
     def sign_out(self, *, discard_pending: bool = False) -> None:
         """Closes this dial-out replica, and removes its databases and its outbox from the device.
         No copy is kept. The directory can then be opened with any token. It fails while writes
-        are pending, unless ``discard_pending`` is set. The token stays valid until it is revoked.
+        are pending or rejected, unless ``discard_pending`` is set. The token stays valid until it
+        is revoked.
 
         Raises:
-            Error: ``ConfigError`` if writes are pending (``CONFIG_PENDING_WRITES``), if the node
-                has other handles or connections (``CONFIG_IN_USE``), or if it is no dial-out
-                replica (``CONFIG_INVALID``). The node stays open then.
+            Error: ``ConfigError`` if writes are pending or rejected (``CONFIG_PENDING_WRITES``), if
+                the node has other handles or connections (``CONFIG_IN_USE``), or if it is no
+                dial-out replica (``CONFIG_INVALID``). The node stays open then.
         """
         _quorumlite.sign_out(self._native, discard_pending).wait()

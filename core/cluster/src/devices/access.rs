@@ -52,11 +52,12 @@ impl DeviceAccess {
     }
 
     /// # Errors
-    /// `FORBIDDEN_TOKEN`, or `Unavailable` if this member cannot know the token yet.
+    /// `FORBIDDEN_TOKEN`, `FORBIDDEN_CLUSTER`, or `Unavailable` if this member cannot know the token yet.
     pub(crate) fn authenticate(&self, credential: &Credential) -> Result<Device> {
         if self.replica.identity.cluster_id().is_some_and(|id| credential.cluster_id != id) {
-            let message = "the token is for another cluster: check the addresses in join";
-            return Err(Error::new(ErrorCode::ForbiddenToken, message));
+            let message = "the token is for another cluster: check the addresses in join. If the \
+                           cluster was recovered or restored, sign out, and use a new token";
+            return Err(Error::new(ErrorCode::ForbiddenCluster, message));
         }
         // A restarted member may also have yet to replay a revocation.
         if self.replica.consensus.system_database().applied_index() < credential.index

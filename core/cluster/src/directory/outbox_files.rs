@@ -90,10 +90,6 @@ impl OutboxFiles {
         Ok(parts.and_then(|(body, _)| M::decode(body).ok()))
     }
 
-    pub(crate) fn exists(&self, name: &str) -> Result<bool> {
-        self.folder().join(name).try_exists().map_err(failed)
-    }
-
     /// Creates or replaces a file durably. Concurrent calls need different `temporary` names.
     pub(crate) fn save(&self, name: &str, temporary: &str, message: &impl Message) -> Result<()> {
         let mut bytes = message.encode_to_vec();

@@ -62,7 +62,8 @@ pub(crate) fn other_token_name(old: &str, new: &str) -> Error {
 /// Blocks.
 ///
 /// # Errors
-/// `CONFIG_PENDING_WRITES` unless it should `discard_pending` ones; `CONFIG_IN_USE`;
+/// `CONFIG_PENDING_WRITES` if writes are pending or rejected, unless it should `discard_pending`;
+/// `CONFIG_IN_USE`;
 /// `CONFIG_INVALID` for the directory of any other node; disk errors.
 pub fn sign_out(path: &Path, discard_pending: bool) -> Result<()> {
     if ![LOCK_FILE, IDENTITY_FILE].iter().any(|name| path.join(name).exists()) {
@@ -74,7 +75,8 @@ pub fn sign_out(path: &Path, discard_pending: bool) -> Result<()> {
             return Ok(());
         }
         if !discard_pending {
-            check_no_pending_writes(OutboxFiles::of(path).list(WriteState::Pending)?.len())?;
+            let count = |state| OutboxFiles::of(path).list(state).map(|ids| ids.len());
+            check_no_pending_writes(count(WriteState::Pending)?, count(WriteState::Rejected)?)?;
         }
         // A full disk is a reason to sign out, and this needs no space for content.
         directory.save_file(MARKER, "", true)?;
@@ -83,15 +85,16 @@ pub fn sign_out(path: &Path, discard_pending: bool) -> Result<()> {
 }
 
 /// # Errors
-/// `CONFIG_PENDING_WRITES` unless `count` is 0.
-pub fn check_no_pending_writes(count: usize) -> Result<()> {
-    if count == 0 {
-        return Ok(());
-    }
-    let writes = if count == 1 { "1 write".to_owned() } else { format!("{count} writes") };
+/// `CONFIG_PENDING_WRITES` unless the numbers of `pending` and `rejected` writes are 0.
+pub fn check_no_pending_writes(pending: usize, rejected: usize) -> Result<()> {
+    let advice = match (pending, rejected) {
+        (0, 0) => return Ok(()),
+        (0, _) => "show the rejected writes to the user and dismiss them",
+        _ => "flush the outbox while the device is online",
+    };
     let message = format!(
-        "signing out would lose {writes} that the cluster has not confirmed, so nothing was \
-         removed: flush the outbox while the device is online, or pass discard_pending"
+        "signing out would lose writes that the cluster lacks ({pending} pending, {rejected} \
+         rejected), so nothing was removed: {advice}, or pass discard_pending"
     );
     Err(Error::new(ErrorCode::ConfigPendingWrites, message))
 }

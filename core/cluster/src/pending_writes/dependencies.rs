@@ -1,19 +1,19 @@
 //! [`Dependencies`]: finds the pending inserts on which a new write may depend.
 //!
 //! The key of a row that a device has inserted may belong to somebody else's row on the cluster:
-//! the insert may be rejected, or SQLite may choose another rowid there. A later write that uses the
+//! the insert may be rejected, or compute another key there. A later write that uses the
 //! key must then fail too. Nobody can know where an application has got a value from, so a write
 //! counts as dependent if it
 //! - names the table, and updates or deletes the row,
-//! - contains the row's rowid, or the values of one of its unique indexes, or
+//! - contains the row's INTEGER PRIMARY KEY, or the values of one of its unique indexes, or
 //! - selects the keys of that table in a subquery.
 //!
 //! The exception is a write that only appends rows to the same table, unless that has a foreign key
 //! to itself or replaces rows. Otherwise the numbers in a log of measurements would be taken for its
 //! rowids.
 //!
-//! The cluster checks that an insert gets the rowids that it had when it was added. It knows nothing
-//! of those that it had only in later views, so a write that uses one of them is refused.
+//! The cluster checks that an insert gets the rowids that it had when it was added. A view shows
+//! it with no other keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use quorumlite_sqlite::{Connection, InsertedKeys, WrittenRows};
 use super::inserted_rows::{Insert, InsertedRows};
 use super::mentions::Mentions;
 use super::table_keys::{Rowid, TableKeys};
-use crate::proto::{self, OutboxRecord, Requirement, Rowids};
+use crate::proto::{self, OutboxRecord, Requirement};
 
 /// The rows that the pending writes of one database insert.
 #[derive(Default)]
@@ -39,8 +39,6 @@ pub(super) struct Dependencies {
 pub(super) struct Required {
     /// For the ID of each required write, the bits of what must not change about its keys.
     keys: BTreeMap<u64, u64>,
-    /// The ID of a write of which it uses a rowid that the cluster cannot check.
-    pub(super) unchecked: Option<u64>,
 }
 
 impl Dependencies {
@@ -120,21 +118,18 @@ impl Dependencies {
         Ok(())
     }
 
-    /// Adds the rowids that `record` had when it was added or in earlier views, and may have no
-    /// longer. The application may still use them.
+    /// Adds the rowids that `record` had when it was added, and may have no longer. The
+    /// application may still use them.
     pub(super) fn add_earlier_keys(
         &mut self,
         connection: &mut Connection,
         record: &OutboxRecord,
-        shown: &[Rowids],
         mentions: &Mentions,
     ) -> Result<()> {
-        let as_added = record.rowids.iter().map(|rowids| (rowids, true));
-        let later = shown.iter().map(|rowids| (rowids, false));
-        for (rowids, is_checked) in as_added.chain(later) {
+        for rowids in &record.rowids {
             let table = &rowids.table;
             if let Some((known, insert)) = self.rows_of(connection, table, record, mentions)? {
-                known.add_earlier(rowids.clone(), Insert { is_checked, ..insert });
+                known.add_earlier(rowids.clone(), insert);
             }
         }
         Ok(())
@@ -156,7 +151,6 @@ impl Dependencies {
             same_rowids: position.map_or(u64::MAX, InsertedKeys::rowids_bit),
             same_count: position.map_or(0, InsertedKeys::count_bit),
             is_direct: mentions.has_name(&name),
-            is_checked: true,
         };
         let new = |name: &String| InsertedRows::new(name, keys);
         Ok(Some((self.tables.entry(name).or_insert_with_key(new), insert)))
@@ -186,9 +180,6 @@ impl Dependencies {
 impl Required {
     fn add(&mut self, insert: &Insert, keys: u64) {
         *self.keys.entry(insert.write).or_default() |= keys;
-        if keys != 0 && !insert.is_checked {
-            self.unchecked = Some(insert.write);
-        }
     }
 
     pub(super) fn requirements(&self) -> Vec<Requirement> {

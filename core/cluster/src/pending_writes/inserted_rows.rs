@@ -19,7 +19,7 @@ pub(super) struct InsertedRows {
     table: String,
     pub(super) keys: Arc<TableKeys>,
     by_rowid: BTreeMap<i64, Insert>,
-    /// The rowids that writes had before this view, oldest write first.
+    /// The keys that writes had when they were added, oldest write first.
     earlier: Vec<(Rowids, Insert)>,
     /// Under the last of their values.
     by_value: BTreeMap<Key, Vec<UniqueValues>>,
@@ -38,8 +38,6 @@ pub(super) struct Insert {
     pub(super) same_count: u64,
     /// The write names the table. Otherwise a trigger has inserted the row.
     pub(super) is_direct: bool,
-    /// The write had this rowid when it was added, so the cluster can check that it has it there.
-    pub(super) is_checked: bool,
 }
 
 /// The values of a unique index in one row.
@@ -79,8 +77,7 @@ impl InsertedRows {
         self.earlier.push((rowids, insert));
     }
 
-    /// The latest write that has or had `rowid`. For the same write, `earlier` comes first, because
-    /// only that says whether the rowid is checked.
+    /// The latest write that has or had `rowid`.
     fn insert_of(&self, rowid: i64) -> Option<&Insert> {
         let current = self.by_rowid.get(&rowid);
         let earlier = self.earlier.iter().rfind(|(rowids, _)| rowids.contains(rowid));
@@ -159,9 +156,8 @@ impl InsertedRows {
         if !mentions.has_name(&self.table) {
             return;
         }
-        let names_key = self.keys.rowid == Rowid::Key
-            && self.keys.primary_key.iter().any(|column| mentions.has_name(column));
-        let uses_rowid = names_key || mentions.names_rowid();
+        let uses_rowid =
+            self.keys.rowid == Rowid::Key && mentions.names_key(&self.keys.primary_key);
         for insert in rowids.iter().filter_map(|rowid| self.insert_of(*rowid)) {
             found(insert, if uses_rowid { insert.same_rowids } else { 0 });
         }
@@ -184,9 +180,8 @@ impl InsertedRows {
             }
         }
 
-        // Only an INTEGER PRIMARY KEY can be the parent of a foreign key, or survives VACUUM.
-        let is_column = *rowid == Rowid::Key && !primary_key.is_empty();
-        if !is_column && !mentions.names_rowid() {
+        // An offline write cannot name any other rowid.
+        if *rowid != Rowid::Key {
             return;
         }
         let inserts = mentions.integers().filter_map(|integer| self.insert_of(integer));

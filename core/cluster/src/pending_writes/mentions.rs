@@ -152,8 +152,9 @@ impl Mentions {
         self.names.contains(name)
     }
 
-    pub(super) fn names_rowid(&self) -> bool {
-        ROWID_NAMES.iter().any(|name| self.has_name(name))
+    /// Whether it names the rowid or one of `columns`.
+    pub(super) fn names_key(&self, columns: &[String]) -> bool {
+        columns.iter().map(String::as_str).chain(ROWID_NAMES).any(|name| self.has_name(name))
     }
 
     /// Whether a subquery names `table`, and its rowid or one of `columns`.

@@ -18,8 +18,8 @@ mod check;
 mod dependencies;
 mod inserted_rows;
 mod mentions;
+mod refusal;
 mod rowids;
-mod shown_keys;
 mod store;
 mod table_keys;
 mod view;
@@ -40,7 +40,7 @@ use quorumlite_sqlite::{Origin, Pool};
 use tokio::sync::{OwnedMutexGuard, watch};
 
 use self::changes::Changes;
-use self::shown_keys::ShownKeys;
+use self::refusal::Refusal;
 pub(crate) use self::store::Answered;
 use self::store::Store;
 use self::view::{Draft, View};
@@ -70,7 +70,7 @@ pub(crate) struct PendingWrites {
 struct State {
     store: Store,
     views: BTreeMap<String, View>,
-    shown_keys: ShownKeys,
+    refusal: Refusal,
 }
 
 /// The answer to a connection that asks for an overlay.
@@ -108,7 +108,7 @@ impl PendingWrites {
                     this.changes.send_modify(|all| all.add(&record.database, &record.tables, 0));
                 }
             })?;
-            state.shown_keys = ShownKeys::open(source, &state.store)?;
+            state.refusal = Refusal::open(source)?;
             let version = this.announce(state);
             this.changes.send_modify(|changes| changes.start_at(version));
             Ok(())
@@ -169,6 +169,7 @@ impl PendingWrites {
         record: &mut OutboxRecord,
         timeout: Duration,
     ) -> Result<Vec<ExecuteResult>> {
+        self.check_refusal(state)?;
         let database = record.database.clone();
         let mut draft = self.begin_draft(state, &database)?;
         self.complete(&mut draft, state, &database)?;
@@ -195,6 +196,39 @@ impl PendingWrites {
         let version = self.announce(state);
         self.changes.send_modify(|changes| changes.add(&database, &record.tables, version));
         Ok(trial.results)
+    }
+
+    /// Keeps the [`Refusal`] up to date for as long as it runs.
+    pub(crate) async fn follow_uplink(self: &Arc<Self>) {
+        let Some(uplink) = &self.replica.uplink else { return };
+        let mut states = uplink.state.subscribe();
+        let mut was_accepted = None;
+        loop {
+            let verdict = refusal::verdict(&states.borrow_and_update());
+            if let Some(verdict) = verdict.filter(|it| Some(it.is_ok()) != was_accepted) {
+                was_accepted = Some(verdict.is_ok());
+                if let Err(error) = self.with_state(|_, state| state.refusal.update(verdict)).await
+                {
+                    tracing::debug!(%error, "the outbox has not stored the cluster's answer");
+                }
+            }
+            if states.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Fails if the writes of this device can never reach its cluster.
+    pub(crate) async fn check_deliverable(self: &Arc<Self>) -> Result<()> {
+        self.with_state(PendingWrites::check_refusal).await
+    }
+
+    fn check_refusal(&self, state: &mut State) -> Result<()> {
+        let uplink = self.replica.uplink.as_ref();
+        if let Some(verdict) = uplink.and_then(|uplink| refusal::verdict(&uplink.state.borrow())) {
+            state.refusal.update(verdict)?;
+        }
+        state.refusal.check()
     }
 
     /// What the pending writes change in the `version` of `database`.
@@ -238,13 +272,13 @@ impl PendingWrites {
     }
 
     /// Gives a new `draft` the pending writes of its database.
-    fn complete(&self, draft: &mut Draft, state: &mut State, database: &str) -> Result<()> {
+    fn complete(&self, draft: &mut Draft, state: &State, database: &str) -> Result<()> {
         let Some(decided) = self.decided.as_ref().filter(|_| draft.is_new) else { return Ok(()) };
         for id in state.store.pending_of(database) {
             let record = state.store.read(id, WriteState::Pending)?;
-            draft.replay(&record, decided, &mut state.shown_keys)?;
+            draft.replay(&record, decided)?;
         }
-        state.shown_keys.save()
+        Ok(())
     }
 
     /// Replaces or removes the view of `database`.
@@ -280,7 +314,6 @@ impl PendingWrites {
         self.with_state(move |this, state| {
             let mut databases = BTreeSet::new();
             let rejected = state.store.settle(&answered, |id, database| {
-                state.shown_keys.forget(id);
                 if let Some(decided) = &this.decided {
                     decided.forget(id);
                     databases.insert(database.to_owned());
@@ -314,10 +347,14 @@ impl PendingWrites {
         self.with_state(move |_, state| state.store.list(wanted)).await
     }
 
-    /// The number of pending writes, and the ID of the last one.
-    pub(crate) async fn count(self: &Arc<Self>) -> Result<(usize, Option<u64>)> {
-        self.with_state(|_, State { store, .. }| Ok((store.pending_count(), store.last_pending())))
-            .await
+    /// The numbers of pending and of rejected writes.
+    pub(crate) async fn counts(self: &Arc<Self>) -> Result<(usize, usize)> {
+        self.with_state(|_, state| Ok(state.store.counts())).await
+    }
+
+    /// The ID of the newest pending write.
+    pub(crate) async fn last_pending(self: &Arc<Self>) -> Result<Option<u64>> {
+        self.with_state(|_, state| Ok(state.store.last_pending())).await
     }
 
     /// Deletes a rejected write, if it exists.

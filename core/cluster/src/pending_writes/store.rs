@@ -120,11 +120,12 @@ impl Store {
         self.pending.keys().next_back().copied()
     }
 
-    pub(super) fn pending_count(&self) -> usize {
-        self.pending.len()
+    /// The numbers of pending and of rejected writes.
+    pub(super) fn counts(&self) -> (usize, usize) {
+        (self.pending.len(), self.rejected.len())
     }
 
-    pub(super) fn is_pending(&self, id: u64) -> bool {
+    fn is_pending(&self, id: u64) -> bool {
         self.pending.contains_key(&id)
     }
 

@@ -18,8 +18,12 @@ const DEFINITION: &str =
 /// The part that the rowid plays in a table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rowid {
-    /// It is the `INTEGER PRIMARY KEY`, or the table has no primary key.
+    /// It is the `INTEGER PRIMARY KEY`.
     Key,
+    /// It is the `INTEGER PRIMARY KEY` of an append-only table, and a placeholder in pending rows.
+    AppendOnly,
+    /// The table has no primary key.
+    Implicit,
     /// The table has another primary key.
     Hidden,
     /// The table is `WITHOUT ROWID`.
@@ -50,15 +54,18 @@ impl TableKeys {
             unique.push(names(query(connection, INDEX_COLUMNS, &params![index[0].clone()])?));
         }
         unique.retain(|columns| !columns.is_empty());
+        let primary_key = names(query(connection, PRIMARY_KEY, &params![table])?);
         let rowid = match (kind[0].as_i64() == Some(1), has_key_index) {
             (true, _) => Rowid::Absent,
             (false, true) => Rowid::Hidden,
+            (false, false) if primary_key.is_empty() => Rowid::Implicit,
+            (false, false) if connection.is_append_only(table)? => Rowid::AppendOnly,
             (false, false) => Rowid::Key,
         };
         let definition = names(query(connection, DEFINITION, &params![table])?);
         Ok(Some(TableKeys {
             rowid,
-            primary_key: names(query(connection, PRIMARY_KEY, &params![table])?),
+            primary_key,
             unique,
             children: names(query(connection, CHILDREN, &params![table])?),
             replaces: definition.iter().any(|sql| has_keyword(sql, "REPLACE")),

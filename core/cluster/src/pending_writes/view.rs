@@ -2,7 +2,8 @@
 //! it. All calls block.
 //!
 //! The writes run as they will on the leader, with the same rights, time and random numbers. One
-//! that fails now is left out, with those that depend on it. The cluster may still accept it.
+//! that fails now is left out, with those that depend on it. The cluster may still accept it. The
+//! same holds for one that would show an INTEGER PRIMARY KEY which it did not have when it was added.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,13 +16,12 @@ use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_pages::Overlay;
 use quorumlite_pages::proto::State;
 use quorumlite_sqlite::{
-    Limits, Origin, Pool, Pooled, Ran, Request, Scope, Verb, WrittenRows, failed_dependency,
-    has_keyword, inserted_table,
+    Deferred, Limits, Origin, Pool, Pooled, Ran, Request, Scope, Step, Verb, WrittenRows,
+    failed_dependency, has_keyword, inserted_table,
 };
 
 use super::dependencies::Dependencies;
 use super::mentions::Mentions;
-use super::shown_keys::ShownKeys;
 use super::table_keys::Rowid;
 use crate::codec;
 use crate::proto::{OutboxRecord, Rowids};
@@ -101,14 +101,8 @@ impl Draft {
         Some(View { base_version: self.base.version, overlay, writes })
     }
 
-    /// Runs the pending write `record` again, unless the snapshot has its outcome. If it gets
-    /// other rowids than at first, they are added to `shown`.
-    pub(super) fn replay(
-        &mut self,
-        record: &OutboxRecord,
-        decided: &DecidedWrites,
-        shown: &mut ShownKeys,
-    ) -> Result<()> {
+    /// Runs the pending write `record` again, unless the snapshot has its outcome.
+    pub(super) fn replay(&mut self, record: &OutboxRecord, decided: &DecidedWrites) -> Result<()> {
         // Version 0.3 did not store which of its writes the files have, so those stay hidden.
         if record.clock.is_none() && record.steps.is_empty() && record.error.is_none() {
             return Ok(());
@@ -121,27 +115,55 @@ impl Draft {
             None if record.error.is_some() || self.unmet_requirement(record).is_some() => {
                 Outcome::Rejected
             }
-            None => match self.run(record, &statements, REPLAY_TIME)? {
-                (Ran { result: Ok(_), changed_keys }, rows) => {
-                    let dependencies = &mut self.writes.dependencies;
-                    let inserted = dependencies.inserted_rowids(&mut self.connection, &rows)?;
-                    for (table, rowids) in inserted {
-                        shown.add(record, table, rowids);
-                    }
-                    self.commit_rows(record, &mentions, &rows)?;
-                    Outcome::Applied { changed_keys }
-                }
-                _ => Outcome::Rejected,
-            },
+            None => self.run_again(record, &statements, &mentions)?,
         };
         if outcome != Outcome::AS_ADDED {
             self.writes.outcomes.insert(record.id(), outcome);
         }
-        let shown = shown.of(record.id());
         // A copy of the database does not say with which keys it has a write.
-        if outcome != Outcome::AS_ADDED || decided.is_some() || !shown.is_empty() {
-            let dependencies = &mut self.writes.dependencies;
-            dependencies.add_earlier_keys(&mut self.connection, record, shown, &mentions)?;
+        if outcome != Outcome::AS_ADDED || decided.is_some() {
+            self.writes.dependencies.add_earlier_keys(&mut self.connection, record, &mentions)?;
+        }
+        Ok(())
+    }
+
+    fn run_again(
+        &mut self,
+        record: &OutboxRecord,
+        statements: &[Statement],
+        mentions: &Arc<Mentions>,
+    ) -> Result<Outcome> {
+        let steps = codec::steps_from_proto(record.steps.clone())?;
+        let deferred = codec::deferred_from_proto(record.clock, record.keys.clone())?;
+        let request = self.request(statements, &steps, &deferred, REPLAY_TIME);
+        let (Ran { result: Ok(_), changed_keys }, mut rows) = self.run(record, &request)? else {
+            return Ok(Outcome::Rejected);
+        };
+        if self.has_new_keys(record, &rows)? || self.hide_keys(&mut rows).is_err() {
+            self.roll_back()?;
+            return Ok(Outcome::Rejected);
+        }
+        self.commit_rows(record, mentions, &rows)?;
+        Ok(Outcome::Applied { changed_keys })
+    }
+
+    /// Whether `rows` have a key that `record` did not insert when it was added. The cluster could
+    /// not check a later write that uses it.
+    fn has_new_keys(&mut self, record: &OutboxRecord, rows: &WrittenRows) -> Result<bool> {
+        let inserted = self.writes.dependencies.inserted_rowids(&mut self.connection, rows)?;
+        Ok(inserted.into_iter().any(|(table, rowids)| {
+            let as_added = record.rowids.iter().find(|rowids| rowids.table == table);
+            as_added.is_none_or(|known| !rowids.iter().all(|rowid| known.contains(*rowid)))
+        }))
+    }
+
+    /// Gives placeholders to the new `rows` of append-only tables.
+    fn hide_keys(&mut self, rows: &mut WrittenRows) -> Result<()> {
+        for (table, rowids) in &mut rows.inserted {
+            let keys = self.writes.dependencies.table_keys(&mut self.connection, table)?;
+            if let Some(keys) = keys.filter(|keys| keys.rowid == Rowid::AppendOnly) {
+                self.connection.move_to_placeholders(table, &keys.primary_key[0], rowids)?;
+            }
         }
         Ok(())
     }
@@ -156,15 +178,25 @@ impl Draft {
         let statements = codec::statements_from_proto(record.statements.clone())?;
         let mentions = Arc::new(Mentions::of(&statements));
         self.writes.dependencies.index(&mut self.connection)?;
-        self.ignore_hidden_rowids(record, &mentions)?;
-        let (ran, rows) = self.run(record, &statements, timeout)?;
-        let results = match ran.result {
+        self.ignore_hidden_rowids(record)?;
+        let steps = codec::steps_from_proto(record.steps.clone())?;
+        let deferred = codec::deferred_from_proto(record.clock, Vec::new())?;
+        let request = self.request(&statements, &steps, &deferred, timeout);
+        let appends = match self.connection.check_offline_write(&request, &self.cancel) {
+            Ok(appends) => appends,
+            Err(error) => return Ok(Err(error)),
+        };
+        let (ran, mut rows) = self.run(record, &request)?;
+        let mut results = match ran.result.and_then(|it| self.hide_keys(&mut rows).map(|()| it)) {
             Ok(results) => results,
             Err(error) => return Ok(Err(error)),
         };
+        for position in appends {
+            results[position].last_insert_rowid = 0;
+        }
         let required = self.writes.dependencies.find(&mentions, &rows);
         record.requires = required.requirements();
-        if let Some(id) = required.unchecked.or_else(|| self.unmet_requirement(record)) {
+        if let Some(id) = self.unmet_requirement(record) {
             self.roll_back()?;
             return Ok(Err(failed_dependency(id)));
         }
@@ -197,25 +229,24 @@ impl Draft {
         self.connection.run("COMMIT", &Limits::none()).map(drop)
     }
 
-    /// The transaction stays open if the write succeeds.
-    fn run(
-        &mut self,
-        record: &OutboxRecord,
-        statements: &[Statement],
+    fn request<'a>(
+        &self,
+        statements: &'a [Statement],
+        steps: &'a [Step],
+        deferred: &'a Deferred,
         timeout: Duration,
-    ) -> Result<(Ran, WrittenRows)> {
+    ) -> Request<'a> {
+        let deadline = env::now() + timeout;
+        let deferred = Some(deferred);
+        Request { statements, steps, origin: self.origin, deadline, deferred, requires: &[] }
+    }
+
+    /// The transaction stays open if the write succeeds.
+    fn run(&mut self, record: &OutboxRecord, request: &Request<'_>) -> Result<(Ran, WrittenRows)> {
         if record.changes_schema() {
             self.writes.dependencies.forget_schemas();
         }
-        let request = Request {
-            statements,
-            steps: &codec::steps_from_proto(record.steps.clone())?,
-            origin: self.origin,
-            deadline: env::now() + timeout,
-            deferred: Some(&codec::deferred_from_proto(record.clock, record.keys.clone())?),
-            requires: &[],
-        };
-        self.connection.run_alone(&request, &self.cancel)
+        self.connection.run_alone(request, &self.cancel)
     }
 
     /// The ID of a write that has not done in this view what `record` requires of it.
@@ -227,25 +258,18 @@ impl Draft {
         unmet.map(|required| required.sequence)
     }
 
-    /// Lets a transaction commit although a row with another primary key gets another rowid. ORMs
-    /// read that after each insert, but only SQL that names the rowid can use it.
-    fn ignore_hidden_rowids(
-        &mut self,
-        record: &mut OutboxRecord,
-        mentions: &Mentions,
-    ) -> Result<()> {
-        if mentions.names_rowid() {
-            return Ok(());
-        }
+    /// Lets a transaction commit although a row gets another rowid, if its table is append-only or
+    /// has another primary key. ORMs read that after each insert, but no offline write can name it.
+    fn ignore_hidden_rowids(&mut self, record: &mut OutboxRecord) -> Result<()> {
         let mut is_hidden = false;
         for (statement, step) in record.statements.iter().zip(&mut record.steps) {
             if let Some(table) = inserted_table(&statement.sql) {
                 let keys = self.writes.dependencies.table_keys(&mut self.connection, &table)?;
                 is_hidden = match keys.map(|keys| keys.rowid) {
-                    Some(Rowid::Hidden) => true,
+                    Some(Rowid::Hidden | Rowid::AppendOnly) => true,
                     // It leaves `last_insert_rowid()` as it is.
                     Some(Rowid::Absent) => is_hidden,
-                    Some(Rowid::Key) | None => false,
+                    Some(Rowid::Key | Rowid::Implicit) | None => false,
                 };
             }
             if is_hidden {

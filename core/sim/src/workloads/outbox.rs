@@ -16,12 +16,17 @@ use crate::trace::require;
 use crate::world::world;
 
 pub const SCHEMA: &[&str] = &[
-    "CREATE TABLE IF NOT EXISTS sent(device NOT NULL, number)",
+    "CREATE TABLE IF NOT EXISTS quorumlite_append_only(name TEXT PRIMARY KEY)",
+    "INSERT OR IGNORE INTO quorumlite_append_only VALUES ('sent')",
+    "CREATE TABLE IF NOT EXISTS sent(id INTEGER PRIMARY KEY, device NOT NULL, number)",
     "CREATE TABLE IF NOT EXISTS orders(id INTEGER PRIMARY KEY, name UNIQUE, owner, lines)",
     // A write that contains the key of a pending order counts as dependent on it.
     "INSERT OR IGNORE INTO orders(id, name) VALUES (1000000, 'above the numbers of other writes')",
 ];
-const SEND: &str = "INSERT INTO sent VALUES (?2, ?1)";
+const SEND: &str = "INSERT INTO sent(device, number) VALUES (?2, ?1)";
+/// The cluster may compute another key than the device.
+const ORDER: &str =
+    "INSERT INTO orders(id, name, owner) VALUES ((SELECT max(id) + 1 FROM orders), ?, 'device')";
 
 /// The writes of one device, across its restarts.
 #[derive(Default)]
@@ -106,8 +111,7 @@ async fn place_order(device: usize, client: &Client) -> Option<()> {
     });
     let order = format!("order {device}/{number}");
     let outbox = client.node.outbox();
-    let insert =
-        outbox.add("INSERT INTO orders(name, owner) VALUES (?, 'device')", params![&*order]);
+    let insert = outbox.add(ORDER, params![&*order]);
     let insert = client.call(format!("add {order}"), insert).await.ok()?;
     let own = format!("SELECT id FROM orders WHERE name = '{order}' AND owner = 'device'");
     let key = *client.numbers_with_pending(&own).await?.first()?;

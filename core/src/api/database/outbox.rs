@@ -65,7 +65,8 @@ impl Outbox {
     ///
     /// # Errors
     /// A dial-out replica first runs the write on its own copy, and fails as
-    /// [`Database::execute`] would there. A member only compiles it: `Sql` or `Forbidden`. `Busy`
+    /// [`Database::execute`] would there, or if it lets SQLite choose a key
+    /// (`FORBIDDEN_OFFLINE_KEY`). A member only compiles it: `Sql` or `Forbidden`. `Busy`
     /// beyond 16 MiB. Nothing is stored after any of these.
     pub async fn add(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<u64> {
         self.add_batch([Statement::new(sql, params)]).await
@@ -129,7 +130,8 @@ impl Outbox {
         self.call(Call::Dismiss(id), None).await.map(drop)
     }
 
-    /// Waits until every write that is pending now has been applied or rejected.
+    /// Waits until every write that is pending now has been applied or rejected. Look at
+    /// [`Outbox::rejected`] afterwards.
     ///
     /// # Errors
     /// `Timeout` (`TIMEOUT`) if some are still pending, which does not cancel them.

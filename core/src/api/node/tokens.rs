@@ -21,8 +21,9 @@ impl Node {
     /// the database that this node was opened with. In a name, `*` stands for any text, and never matches `main`. The
     /// cluster keeps only the token's hash, so it cannot be shown again.
     ///
-    /// `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is replaced
-    /// and the device keeps its outbox. `expires` is the lifetime from now; by default there is no
+    /// `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. It stands for one user on one
+    /// device, also after it is revoked. If it exists, its token is replaced
+    /// and the device keeps its data and its outbox. `expires` is the lifetime from now; by default there is no
     /// limit. With `rights` set to [`Rights::Write`], the device may also change rows in any table.
     ///
     /// # Errors
@@ -44,7 +45,8 @@ impl Node {
     }
 
     /// Revokes the token `name`. No later write of the device is applied, and each member closes
-    /// its connections when it applies the revocation. The device keeps the data that it has.
+    /// its connections when it applies the revocation. The device keeps the data that it has,
+    /// and sends its pending writes if it gets another token of this name.
     ///
     /// # Errors
     /// `Config` (`CONFIG_INVALID`) if there is no such token. Otherwise as [`Database::execute`](crate::Database::execute).
@@ -85,10 +87,10 @@ impl Node {
 
     /// Closes this dial-out replica, and removes its databases and its outbox from the device. No
     /// copy is kept. The directory can then be opened with any token. It fails while writes are
-    /// pending, unless `discard_pending` is set. The token stays valid until it is revoked.
+    /// pending or rejected, unless `discard_pending` is set. The token stays valid until it is revoked.
     ///
     /// # Errors
-    /// `Config` if writes are pending (`CONFIG_PENDING_WRITES`), if the node has other handles or
+    /// `Config` if writes are pending or rejected (`CONFIG_PENDING_WRITES`), if the node has other handles or
     /// connections (`CONFIG_IN_USE`), or if it is no dial-out replica (`CONFIG_INVALID`). The node
     /// stays open then.
     pub fn sign_out(&self, discard_pending: bool) -> impl Future<Output = Result<()>> + Send {
@@ -108,7 +110,8 @@ impl Node {
                 Error::new(ErrorCode::ConfigInUse, message)
             })?;
             if !discard_pending {
-                check_no_pending_writes(core.outbox.pending_count().await?)?;
+                let (pending, rejected) = core.outbox.counts().await?;
+                check_no_pending_writes(pending, rejected)?;
             }
             let dir = self.backend.sql().pool.mount().dir().to_owned();
             self.close().await?;

@@ -81,6 +81,10 @@ impl Connection {
         Ok(true)
     }
 
+    pub(crate) fn has_overlay(&self) -> bool {
+        self.overlays.current().is_some()
+    }
+
     /// The version of what SQLite reads.
     pub(super) fn visible_version(&self, snapshot_version: u64) -> u64 {
         self.overlays.current().map_or(snapshot_version, Overlay::version)

@@ -4,6 +4,7 @@ import errno
 import sqlite3
 import traceback
 
+APPEND_ONLY = "CREATE TABLE quorumlite_append_only AS SELECT 'shop_payment' AS name"
 ACCOUNTS = 100
 DATABASES = ("main", "east", "west")
 # docs/concepts/devices.md: an outbox may reject a write that contains the key of a pending row. So

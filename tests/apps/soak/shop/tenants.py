@@ -8,7 +8,7 @@ from pathlib import Path
 
 import quorumlite
 
-from . import ACCOUNTS, FIRST_PAYMENT, first_payment, tenant_names
+from . import ACCOUNTS, APPEND_ONLY, FIRST_PAYMENT, first_payment, tenant_names
 
 SCHEMA = f"""
     CREATE TABLE shop_account(id INTEGER PRIMARY KEY, balance INTEGER NOT NULL, note TEXT NOT NULL);
@@ -18,6 +18,7 @@ SCHEMA = f"""
         account_id INTEGER NOT NULL REFERENCES shop_account,
         amount INTEGER NOT NULL
     );
+    {APPEND_ONLY};
     CREATE INDEX shop_payment_reference ON shop_payment(reference);
     WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {ACCOUNTS})
     INSERT INTO shop_account SELECT i, 0, '' FROM n;

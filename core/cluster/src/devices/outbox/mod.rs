@@ -66,7 +66,8 @@ impl Outbox {
     pub(crate) fn start(self: &Arc<Self>) {
         let this = self.clone();
         env::spawn_tracked(&self.tasks, async move {
-            this.stop.run_until_cancelled(this.send_all()).await;
+            let work = async { tokio::join!(this.send_all(), this.pending.follow_uplink()) };
+            this.stop.run_until_cancelled(work).await;
         });
     }
 
@@ -118,9 +119,9 @@ impl Outbox {
         self.pending.list(if rejected { WriteState::Rejected } else { WriteState::Pending }).await
     }
 
-    /// The number of pending writes.
-    pub async fn pending_count(&self) -> Result<usize> {
-        Ok(self.pending.count().await?.0)
+    /// The numbers of pending and of rejected writes.
+    pub async fn counts(&self) -> Result<(usize, usize)> {
+        self.pending.counts().await
     }
 
     /// Deletes a rejected write, if it exists.
@@ -130,7 +131,7 @@ impl Outbox {
 
     /// Waits until the writes that are pending now have an outcome.
     pub async fn flush(&self, deadline: Instant) -> Result<()> {
-        let (_, Some(last)) = self.pending.count().await? else { return Ok(()) };
+        let Some(last) = self.pending.last_pending().await? else { return Ok(()) };
         self.wake.notify_one();
         if let Some(uplink) = self.replica.uplink.as_ref().filter(|_| !self.replica.is_connected())
         {
@@ -142,6 +143,7 @@ impl Outbox {
             return Ok(());
         }
         self.replica.check_running()?;
+        self.pending.check_deliverable().await?;
         let cause = if self.replica.is_connected() {
             self.last_error.lock().clone()
         } else {

@@ -16,7 +16,7 @@ class TodoServer : AutoCloseable {
     val token = runBlocking {
         node.createDatabase("users/bob")
         node.createDatabase("users/ann").execute("CREATE TABLE todo(id TEXT PRIMARY KEY, text TEXT UNIQUE, done INTEGER DEFAULT 0)")
-        node.issueToken("phone", Rights.WRITE, databases = listOf("users/ann"))
+        node.issueToken("ann.phone", Rights.WRITE, databases = listOf("users/ann"))
     }
 
     fun start() = runBlocking { Quorumlite.open(Config("$folder/server", listen = address, secret = "a secret for tests")) }

@@ -29,7 +29,7 @@ final class TodoStoreTests: XCTestCase {
         try await server.createDatabase("users/bob")
         try await server.createDatabase("users/ann").execute(
             "CREATE TABLE todo(id TEXT PRIMARY KEY, text TEXT UNIQUE, done INTEGER DEFAULT 0)")
-        token = try await server.issueToken("phone", rights: .write, databases: ["users/ann"])
+        token = try await server.issueToken("ann.phone", rights: .write, databases: ["users/ann"])
         try await openStore()
     }
 

@@ -215,10 +215,10 @@ public abstract class NodeVerbs internal constructor(node: NativeNode) : Databas
      * this node was opened with. In a name, `*` stands for any text, and never matches `main`.
      * The cluster keeps only the token's hash, so it cannot be shown again.
      *
-     * `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. If it exists, its token is
-     * replaced and the device keeps its outbox. `expires` is the lifetime from now; by default
-     * there is no limit. With `rights` set to `WRITE`, the device may also change rows in any
-     * table.
+     * `name` has 1 to 64 characters from `a-z A-Z 0-9 . _ -`. It stands for one user on one
+     * device, also after it is revoked. If it exists, its token is replaced and the device
+     * keeps its data and its outbox. `expires` is the lifetime from now; by default there is no
+     * limit. With `rights` set to `WRITE`, the device may also change rows in any table.
      *
      * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) for an
      * invalid name, lifetime or list, or a node without a secret or certificates. Otherwise as
@@ -234,7 +234,8 @@ public abstract class NodeVerbs internal constructor(node: NativeNode) : Databas
 
     /**
      * Revokes the token `name`. No later write of the device is applied, and each member closes
-     * its connections when it applies the revocation. The device keeps the data that it has.
+     * its connections when it applies the revocation. The device keeps the data that it has,
+     * and sends its pending writes if it gets another token of this name.
      *
      * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) if there is
      * no such token. Otherwise as `Database.execute`.
@@ -271,10 +272,11 @@ public abstract class NodeVerbs internal constructor(node: NativeNode) : Databas
     /**
      * Closes this dial-out replica, and removes its databases and its outbox from the device.
      * No copy is kept. The directory can then be opened with any token. It fails while writes
-     * are pending, unless `discard_pending` is set. The token stays valid until it is revoked.
+     * are pending or rejected, unless `discard_pending` is set. The token stays valid until it
+     * is revoked.
      *
-     * @throws QuorumliteException [QuorumliteException.Config] if writes are pending
-     * (`CONFIG_PENDING_WRITES`), if the node has other handles or connections
+     * @throws QuorumliteException [QuorumliteException.Config] if writes are pending or
+     * rejected (`CONFIG_PENDING_WRITES`), if the node has other handles or connections
      * (`CONFIG_IN_USE`), or if it is no dial-out replica (`CONFIG_INVALID`). The node stays
      * open then.
      */

@@ -149,8 +149,9 @@ public class AsyncNode(private val node: Node) : AsyncDatabase(node), AutoClosea
 
     /**
      * Revokes the token `name`. No later write of the device is applied, and each member closes
-     * its connections when it applies the revocation. The device keeps the data that it has.
-     * See [Node.revokeToken].
+     * its connections when it applies the revocation. The device keeps the data that it has,
+     * and sends its pending writes if it gets another token of this name. See
+     * [Node.revokeToken].
      */
     public fun revokeToken(name: String): CompletableFuture<Void?> =
         calls.completion { node.revokeToken(name) }
@@ -174,8 +175,8 @@ public class AsyncNode(private val node: Node) : AsyncDatabase(node), AutoClosea
     /**
      * Closes this dial-out replica, and removes its databases and its outbox from the device.
      * No copy is kept. The directory can then be opened with any token. It fails while writes
-     * are pending, unless `discard_pending` is set. The token stays valid until it is revoked.
-     * See [Node.signOut].
+     * are pending or rejected, unless `discard_pending` is set. The token stays valid until it
+     * is revoked. See [Node.signOut].
      */
     @JvmOverloads
     public fun signOut(discardPending: Boolean = false): CompletableFuture<Void?> =
