@@ -70,7 +70,7 @@ impl ReplicatedFolders {
     fn ask_node(&self, path: &Path, may_be_mapped: bool) -> Result<()> {
         let mount = self.mount.as_ref().map_err(Error::clone)?;
         let options = mount.options();
-        let path = path.as_os_str().as_encoded_bytes().to_vec().into();
+        let path = path.as_os_str().as_encoded_bytes().to_vec();
         let request = SyncFiles { path, may_be_mapped, fence: options.fence, user: None };
         let attempt = || {
             let mut client = Client::default();
