@@ -265,8 +265,8 @@ export const ErrorCode = {
    */
   CONFIG_BACKUPS: "CONFIG_BACKUPS",
   /**
-   * The SQLite file given to `load` or `import_file` is unreadable or damaged, or has changed
-   * since its import.
+   * The SQLite file given to `load` or `import_file` is missing, unreadable or damaged, or has
+   * changed since its import.
    */
   CONFIG_LOAD: "CONFIG_LOAD",
   /**
@@ -379,8 +379,8 @@ export const ErrorCode = {
    */
   FORBIDDEN_APPEND_ONLY: "FORBIDDEN_APPEND_ONLY",
   /**
-   * Another node has a different secret or certificate authority, only one side uses TLS, or
-   * the backup store rejected the credentials.
+   * Another node has a different secret or certificate authority, only one side uses TLS, nodes
+   * without a secret have different users, or the backup store rejected the credentials.
    */
   FORBIDDEN_CREDENTIALS: "FORBIDDEN_CREDENTIALS",
   /**
@@ -402,7 +402,10 @@ export const ErrorCode = {
   FORBIDDEN_VERSION: "FORBIDDEN_VERSION",
   /** The credentials are missing or wrong, or the user lacks a permission (401). */
   HTTP_UNAUTHORIZED: "HTTP_UNAUTHORIZED",
-  /** The request's origin or host name is not allowed (403). */
+  /**
+   * The request's origin or host name is not allowed, or a server without users was called by
+   * another operating system user (403).
+   */
   HTTP_FORBIDDEN: "HTTP_FORBIDDEN",
   /** The node was closed. */
   CLOSED: "CLOSED",

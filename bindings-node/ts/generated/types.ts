@@ -51,7 +51,10 @@ export interface NodeOptions {
    * need only a majority. With `bootstrapExpect`, one DNS name can stand for all of them.
    */
   peers?: readonly string[] | undefined;
-  /** A secret that all nodes share. It encrypts and authenticates their connections. */
+  /**
+   * A secret that all nodes share. It encrypts and authenticates their connections. It needs at
+   * least 16 bytes, and should be random, like the output of `openssl rand -hex 32`.
+   */
   secret?: string | undefined;
   /**
    * The PEM file of the certificate authority that signed every node's certificate. Use it with
@@ -63,8 +66,9 @@ export interface NodeOptions {
   /** The PEM file of this node's private key. */
   key?: string | URL | undefined;
   /**
-   * Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port can
-   * then read and write. Default: `false`.
+   * Lets anyone who can reach the port read and write, over unencrypted TCP. Otherwise a node
+   * without credentials talks only to the same operating system user, on loopback. Default:
+   * `false`.
    */
   insecure?: boolean | undefined;
   /**
@@ -162,8 +166,8 @@ export interface NodeOptions {
    */
   httpUsers?: string | URL | undefined;
   /**
-   * Allows HTTP on an address other than loopback without `httpUsers`. Anyone who can reach the
-   * port can then read and write. Default: `false`.
+   * Lets anyone who can reach the HTTP port read and write. Otherwise a server without
+   * `httpUsers` admits only the same operating system user, on loopback. Default: `false`.
    */
   httpAllowAnonymous?: boolean | undefined;
   /** The PEM file of the certificate chain for HTTPS. Use it with `httpKey`. */
@@ -220,8 +224,9 @@ export interface NodeOptions {
   /**
    * An SQLite file or dump from which a new cluster starts, such as a backup or the file that
    * an application has used so far. The node that creates the cluster imports it once and
-   * leaves it unchanged. It may be set on every node, and the file may be missing or empty. If
-   * it holds other data than was imported, opening fails with `CONFIG_LOAD`.
+   * leaves it unchanged. It may be set on every node, and only one needs the file, at the first
+   * start. Opening fails with `CONFIG_LOAD` if none has it then, or if it holds other data than
+   * was imported.
    */
   importFile?: string | URL | undefined;
   /**

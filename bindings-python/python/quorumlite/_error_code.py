@@ -200,8 +200,8 @@ class ErrorCode:
     """The automatic backups cannot be complete: this node's key is not theirs, or the members
     do not share the folder in ``url``."""
     CONFIG_LOAD: Final = "CONFIG_LOAD"
-    """The SQLite file given to ``load`` or ``import_file`` is unreadable or damaged, or has
-    changed since its import."""
+    """The SQLite file given to ``load`` or ``import_file`` is missing, unreadable or damaged,
+    or has changed since its import."""
     CONFIG_DATABASES: Final = "CONFIG_DATABASES"
     """A ``--database`` of ``run`` is invalid or differs from the running node's, the extension
     is missing, the application's SQLite cannot use it or encrypts the file, its user is not
@@ -279,8 +279,9 @@ class ErrorCode:
     """A device's offline write could change a row of an append-only table, or reads its key.
     Nothing was stored."""
     FORBIDDEN_CREDENTIALS: Final = "FORBIDDEN_CREDENTIALS"
-    """Another node has a different secret or certificate authority, only one side uses TLS, or
-    the backup store rejected the credentials."""
+    """Another node has a different secret or certificate authority, only one side uses TLS,
+    nodes without a secret have different users, or the backup store rejected the
+    credentials."""
     FORBIDDEN_CLUSTER: Final = "FORBIDDEN_CLUSTER"
     """The peer belongs to another cluster, or this node bootstrapped a new cluster in an empty
     directory while its old cluster still expects it."""
@@ -295,7 +296,8 @@ class ErrorCode:
     HTTP_UNAUTHORIZED: Final = "HTTP_UNAUTHORIZED"
     """The credentials are missing or wrong, or the user lacks a permission (401)."""
     HTTP_FORBIDDEN: Final = "HTTP_FORBIDDEN"
-    """The request's origin or host name is not allowed (403)."""
+    """The request's origin or host name is not allowed, or a server without users was called by
+    another operating system user (403)."""
     CLOSED: Final = "CLOSED"
     """The node was closed."""
     SQLITE_FULL: Final = "SQLITE_FULL"

@@ -52,7 +52,8 @@ class Options(TypedDict, total=False):
     same list. They may start in any order. The first start needs all of them; later starts need
     only a majority. With ``bootstrap_expect``, one DNS name can stand for all of them."""
     secret: str | None
-    """A secret that all nodes share. It encrypts and authenticates their connections."""
+    """A secret that all nodes share. It encrypts and authenticates their connections. It needs
+    at least 16 bytes, and should be random, like the output of ``openssl rand -hex 32``."""
     ca: Path | None
     """The PEM file of the certificate authority that signed every node's certificate. Use it
     with ``cert`` and ``key``, instead of ``secret``."""
@@ -61,8 +62,8 @@ class Options(TypedDict, total=False):
     key: Path | None
     """The PEM file of this node's private key."""
     insecure: bool
-    """Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port
-    can then read and write."""
+    """Lets anyone who can reach the port read and write, over unencrypted TCP. Otherwise a node
+    without credentials talks only to the same operating system user, on loopback."""
     role: Role
     """Whether the node is a voter, or a learner that keeps a replica without voting. A learner
     with ``join`` and without ``listen`` is a dial-out replica, which accepts no connections."""
@@ -127,8 +128,8 @@ class Options(TypedDict, total=False):
     """The JSON file of HTTP users and their permissions, in rqlite's format. It is reloaded
     when it changes."""
     http_allow_anonymous: bool
-    """Allows HTTP on an address other than loopback without ``http_users``. Anyone who can
-    reach the port can then read and write."""
+    """Lets anyone who can reach the HTTP port read and write. Otherwise a server without
+    ``http_users`` admits only the same operating system user, on loopback."""
     http_cert: Path | None
     """The PEM file of the certificate chain for HTTPS. Use it with ``http_key``."""
     http_key: Path | None
@@ -167,8 +168,9 @@ class Options(TypedDict, total=False):
     import_file: Path | None
     """An SQLite file or dump from which a new cluster starts, such as a backup or the file that
     an application has used so far. The node that creates the cluster imports it once and leaves
-    it unchanged. It may be set on every node, and the file may be missing or empty. If it holds
-    other data than was imported, opening fails with ``CONFIG_LOAD``."""
+    it unchanged. It may be set on every node, and only one needs the file, at the first start.
+    Opening fails with ``CONFIG_LOAD`` if none has it then, or if it holds other data than was
+    imported."""
     token: str | None
     """A device's token from ``Node.issue_token``, in place of ``secret`` or certificates. It
     needs ``join`` and the learner role, and excludes ``listen``."""
@@ -227,12 +229,15 @@ _ARGUMENTS = """
             later starts need only a majority. With ``bootstrap_expect``, one DNS name can stand
             for all of them.
         secret: A secret that all nodes share. It encrypts and authenticates their connections.
+            It needs at least 16 bytes, and should be random, like the output of ``openssl rand
+            -hex 32``.
         ca: The PEM file of the certificate authority that signed every node's certificate. Use
             it with ``cert`` and ``key``, instead of ``secret``.
         cert: The PEM file of this node's certificate chain.
         key: The PEM file of this node's private key.
-        insecure: Allows unencrypted TCP on addresses other than loopback. Anyone who can reach
-            the port can then read and write.
+        insecure: Lets anyone who can reach the port read and write, over unencrypted TCP.
+            Otherwise a node without credentials talks only to the same operating system user,
+            on loopback.
         role: Whether the node is a voter, or a learner that keeps a replica without voting. A
             learner with ``join`` and without ``listen`` is a dial-out replica, which accepts no
             connections.
@@ -283,8 +288,9 @@ _ARGUMENTS = """
             place of a wildcard address.
         http_users: The JSON file of HTTP users and their permissions, in rqlite's format. It is
             reloaded when it changes.
-        http_allow_anonymous: Allows HTTP on an address other than loopback without
-            ``http_users``. Anyone who can reach the port can then read and write.
+        http_allow_anonymous: Lets anyone who can reach the HTTP port read and write. Otherwise
+            a server without ``http_users`` admits only the same operating system user, on
+            loopback.
         http_cert: The PEM file of the certificate chain for HTTPS. Use it with ``http_key``.
         http_key: The PEM file of the private key of ``http_cert``.
         http_client_ca: The PEM file of the authorities that sign client certificates. HTTPS
@@ -313,9 +319,9 @@ _ARGUMENTS = """
             others. The leader's value applies. By default there is no limit.
         import_file: An SQLite file or dump from which a new cluster starts, such as a backup or
             the file that an application has used so far. The node that creates the cluster
-            imports it once and leaves it unchanged. It may be set on every node, and the file
-            may be missing or empty. If it holds other data than was imported, opening fails
-            with ``CONFIG_LOAD``.
+            imports it once and leaves it unchanged. It may be set on every node, and only one
+            needs the file, at the first start. Opening fails with ``CONFIG_LOAD`` if none has
+            it then, or if it holds other data than was imported.
         token: A device's token from ``Node.issue_token``, in place of ``secret`` or
             certificates. It needs ``join`` and the learner role, and excludes ``listen``.
         read_leases: Lets this member take a read lease while it reads at ``acknowledged``, so

@@ -30,8 +30,8 @@ pub struct Flags {
     /// them.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', hide_short_help = true)]
     pub peers: Option<Vec<String>>,
-    /// Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port
-    /// can then read and write.
+    /// Lets anyone who can reach the port read and write, over unencrypted TCP. Otherwise a
+    /// node without credentials talks only to the same operating system user, on loopback.
     #[arg(long, hide_short_help = true)]
     pub insecure: bool,
     /// The size in bytes that the Raft log may reach before its applied and durable entries are
@@ -88,8 +88,8 @@ pub struct Flags {
     /// when it changes.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub http_users: Option<PathBuf>,
-    /// Allows HTTP on an address other than loopback without `http_users`. Anyone who can reach
-    /// the port can then read and write.
+    /// Lets anyone who can reach the HTTP port read and write. Otherwise a server without
+    /// `http_users` admits only the same operating system user, on loopback.
     #[arg(long, hide_short_help = true)]
     pub http_allow_anonymous: bool,
     /// The PEM file of the certificate chain for HTTPS. Use it with `http_key`.
@@ -136,8 +136,9 @@ pub struct Flags {
     pub max_database_bytes: Option<u64>,
     /// An SQLite file or dump from which a new cluster starts, such as a backup or the file
     /// that an application has used so far. The node that creates the cluster imports it once
-    /// and leaves it unchanged. It may be set on every node, and the file may be missing or
-    /// empty. If it holds other data than was imported, opening fails with `CONFIG_LOAD`.
+    /// and leaves it unchanged. It may be set on every node, and only one needs the file, at
+    /// the first start. Opening fails with `CONFIG_LOAD` if none has it then, or if it holds
+    /// other data than was imported.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub import_file: Option<PathBuf>,
     /// Turns off `read_leases`: Lets this member take a read lease while it reads at

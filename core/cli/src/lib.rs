@@ -84,6 +84,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> i32 {
 const PANIC: i32 = 101;
 
 fn dispatch(cli: Cli) -> Result<(), Failure> {
+    environment::check_variables()?;
     #[cfg(feature = "http")]
     quorumlite_http::install();
     let json = cli.json;

@@ -41,6 +41,7 @@ pub struct Identity {
     /// `None` in a client, and after shutdown, when another process may own the directory.
     directory: RwLock<Option<Arc<DataDirectory>>>,
     feature_versions: FeatureVersions,
+    is_insecure: bool,
     /// The feature version of its cluster, once that has one.
     feature_version: RwLock<Arc<AtomicU32>>,
     /// This node's address, once it is a member.
@@ -65,13 +66,14 @@ impl Identity {
     pub fn new(
         stored: StoredIdentity,
         directory: Option<Arc<DataDirectory>>,
-        feature_versions: FeatureVersions,
+        config: &Config,
         instance: Vec<u8>,
     ) -> Self {
         Identity {
             stored: RwLock::new(stored),
             directory: RwLock::new(directory),
-            feature_versions,
+            feature_versions: config.feature_versions(),
+            is_insecure: config.insecure,
             feature_version: RwLock::default(),
             address: RwLock::new(None),
             peers_digest: RwLock::new(None),
@@ -391,6 +393,10 @@ impl Local for Identity {
         Err(Error::new(ErrorCode::PeerUnreachable, message))
     }
 
+    fn is_insecure(&self) -> bool {
+        self.is_insecure
+    }
+
     fn traffic(&self) -> Arc<Traffic> {
         self.traffic.clone()
     }
@@ -526,8 +532,7 @@ pub(crate) fn load_identity(
                        until they are sent, or call sign_out";
         return Err(Error::new(ErrorCode::ConfigTokenName, message));
     }
-    let identity =
-        Identity::new(stored, Some(directory.clone()), config.feature_versions(), instance);
+    let identity = Identity::new(stored, Some(directory.clone()), config, instance);
     *identity.token.write() = token.map(Arc::new);
     // The cluster would reject the writes that its outbox accepts meanwhile.
     if config.is_dial_out()

@@ -198,6 +198,11 @@ pub trait Local: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Whether connections without TLS may be with anyone, and not only with this user's processes.
+    fn is_insecure(&self) -> bool {
+        false
+    }
+
     /// The byte counters shared by all connections.
     fn traffic(&self) -> Arc<Traffic> {
         Arc::default()

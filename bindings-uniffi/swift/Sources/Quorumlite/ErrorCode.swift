@@ -193,8 +193,8 @@ public enum ErrorCode {
     /// The automatic backups cannot be complete: this node's key is not theirs, or the members
     /// do not share the folder in `url`.
     public static let `configBackups` = "CONFIG_BACKUPS"
-    /// The SQLite file given to `load` or `import_file` is unreadable or damaged, or has
-    /// changed since its import.
+    /// The SQLite file given to `load` or `import_file` is missing, unreadable or damaged, or
+    /// has changed since its import.
     public static let `configLoad` = "CONFIG_LOAD"
     /// A `--database` of `run` is invalid or differs from the running node's, the extension is
     /// missing, the application's SQLite cannot use it or encrypts the file, its user is not
@@ -272,8 +272,9 @@ public enum ErrorCode {
     /// A device's offline write could change a row of an append-only table, or reads its key.
     /// Nothing was stored.
     public static let `forbiddenAppendOnly` = "FORBIDDEN_APPEND_ONLY"
-    /// Another node has a different secret or certificate authority, only one side uses TLS, or
-    /// the backup store rejected the credentials.
+    /// Another node has a different secret or certificate authority, only one side uses TLS,
+    /// nodes without a secret have different users, or the backup store rejected the
+    /// credentials.
     public static let `forbiddenCredentials` = "FORBIDDEN_CREDENTIALS"
     /// The peer belongs to another cluster, or this node bootstrapped a new cluster in an empty
     /// directory while its old cluster still expects it.
@@ -288,7 +289,8 @@ public enum ErrorCode {
     public static let `forbiddenVersion` = "FORBIDDEN_VERSION"
     /// The credentials are missing or wrong, or the user lacks a permission (401).
     public static let `httpUnauthorized` = "HTTP_UNAUTHORIZED"
-    /// The request's origin or host name is not allowed (403).
+    /// The request's origin or host name is not allowed, or a server without users was called
+    /// by another operating system user (403).
     public static let `httpForbidden` = "HTTP_FORBIDDEN"
     /// The node was closed.
     public static let `closed` = "CLOSED"

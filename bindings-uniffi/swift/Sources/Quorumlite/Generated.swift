@@ -160,7 +160,8 @@ public struct Config: Sendable, Hashable {
     /// starts need only a majority. With `bootstrapExpect`, one DNS name can stand for all of
     /// them.
     public var peers: [String]
-    /// A secret that all nodes share. It encrypts and authenticates their connections.
+    /// A secret that all nodes share. It encrypts and authenticates their connections. It needs
+    /// at least 16 bytes, and should be random, like the output of `openssl rand -hex 32`.
     public var secret: String?
     /// The PEM file of the certificate authority that signed every node's certificate. Use it
     /// with `cert` and `key`, instead of `secret`.
@@ -169,8 +170,8 @@ public struct Config: Sendable, Hashable {
     public var cert: String?
     /// The PEM file of this node's private key.
     public var key: String?
-    /// Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port
-    /// can then read and write.
+    /// Lets anyone who can reach the port read and write, over unencrypted TCP. Otherwise a
+    /// node without credentials talks only to the same operating system user, on loopback.
     public var insecure: Bool
     /// Whether the node is a voter, or a learner that keeps a replica without voting. A learner
     /// with `join` and without `listen` is a dial-out replica, which accepts no connections.
@@ -234,8 +235,8 @@ public struct Config: Sendable, Hashable {
     /// The JSON file of HTTP users and their permissions, in rqlite's format. It is reloaded
     /// when it changes.
     public var httpUsers: String?
-    /// Allows HTTP on an address other than loopback without `httpUsers`. Anyone who can reach
-    /// the port can then read and write.
+    /// Lets anyone who can reach the HTTP port read and write. Otherwise a server without
+    /// `httpUsers` admits only the same operating system user, on loopback.
     public var httpAllowAnonymous: Bool
     /// The PEM file of the certificate chain for HTTPS. Use it with `httpKey`.
     public var httpCert: String?
@@ -274,8 +275,9 @@ public struct Config: Sendable, Hashable {
     public var maxDatabaseBytes: UInt64?
     /// An SQLite file or dump from which a new cluster starts, such as a backup or the file
     /// that an application has used so far. The node that creates the cluster imports it once
-    /// and leaves it unchanged. It may be set on every node, and the file may be missing or
-    /// empty. If it holds other data than was imported, opening fails with `CONFIG_LOAD`.
+    /// and leaves it unchanged. It may be set on every node, and only one needs the file, at
+    /// the first start. Opening fails with `CONFIG_LOAD` if none has it then, or if it holds
+    /// other data than was imported.
     public var importFile: String?
     /// A device's token from `Node.issueToken`, in place of `secret` or certificates. It needs
     /// `join` and the learner role, and excludes `listen`.

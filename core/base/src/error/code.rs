@@ -486,8 +486,8 @@ error_codes! {
         /// `docs/runbooks/backups.md`.
         ConfigBackups = "CONFIG_BACKUPS",
 
-        /// The SQLite file given to `load` or `import_file` is unreadable or damaged, or has
-        /// changed since its import.
+        /// The SQLite file given to `load` or `import_file` is missing, unreadable or damaged, or
+        /// has changed since its import.
         ///
         /// Check the file that the message names. See
         /// `docs/guides/import-export.md#starting-from-a-file`.
@@ -669,8 +669,9 @@ error_codes! {
         /// `docs/concepts/devices.md`.
         ForbiddenAppendOnly = "FORBIDDEN_APPEND_ONLY",
 
-        /// Another node has a different secret or certificate authority, only one side uses TLS, or
-        /// the backup store rejected the credentials.
+        /// Another node has a different secret or certificate authority, only one side uses TLS,
+        /// nodes without a secret have different users, or the backup store rejected the
+        /// credentials.
         ///
         /// Use the same secret or `ca` on every node. Give the store's user list, read, write and
         /// delete access under the prefix.
@@ -706,9 +707,10 @@ error_codes! {
         /// Check the credentials and the users file.
         HttpUnauthorized = "HTTP_UNAUTHORIZED",
 
-        /// The request's origin or host name is not allowed (403).
+        /// The request's origin or host name is not allowed, or a server without users was called
+        /// by another operating system user (403).
         ///
-        /// Check `http_origins` and `http_hosts`.
+        /// Check `http_origins`, `http_hosts` and `http_users`.
         HttpForbidden = "HTTP_FORBIDDEN",
     }
 

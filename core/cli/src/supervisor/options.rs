@@ -6,7 +6,7 @@ use clap::{Args, Command, FromArgMatches};
 use quorumlite::{Config, Consistency, Role};
 
 use crate::discovery::DiscoveryArgs;
-use crate::environment::{check_variables, with_variable};
+use crate::environment::with_variable;
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
 use crate::serve::DEFAULT_TIMEOUT;
@@ -22,10 +22,9 @@ pub struct Variables {
 
 impl Variables {
     /// # Errors
-    /// A usage error if a variable is malformed or misspelled.
+    /// A usage error if a variable is malformed.
     pub fn read() -> Result<Variables, Failure> {
         let command = Variables::augment_args(Command::new("quorumlite")).mut_args(with_variable);
-        check_variables()?;
         let matches = command.try_get_matches_from(["quorumlite"]);
         let mut variables = matches.and_then(|m| Variables::from_arg_matches(&m)).map_err(|e| {
             let text = e.to_string();

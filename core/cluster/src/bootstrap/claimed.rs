@@ -78,7 +78,7 @@ async fn listen_for_claim(
     let mut calls = caller.subscribe();
     let node_id = config.node_id.clone().map_or_else(random_node_id, Ok)?;
     let stored = StoredIdentity { node_id: node_id.clone(), ..Default::default() };
-    let identity = Identity::new(stored, None, config.feature_versions(), Vec::new());
+    let identity = Identity::new(stored, None, config, Vec::new());
     let tls = Tls::from_config(&config.security()?)?;
     let listener = Arc::new(ClaimListener { identity, caller });
     let server = Server::bind(address, tls, listener, handler).await?;
@@ -112,6 +112,10 @@ impl Local for ClaimListener {
 
     fn build(&self) -> Build {
         self.identity.build()
+    }
+
+    fn is_insecure(&self) -> bool {
+        self.identity.is_insecure()
     }
 
     fn admit(&self, peer: &Peer) -> Result<()> {

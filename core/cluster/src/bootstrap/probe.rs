@@ -28,7 +28,7 @@ pub async fn check_same_cluster(config: &Config, node_id: &str, cluster_id: &str
     // Under the node's own name, disconnecting would end its leases of write locks.
     let cluster_id = unhex(cluster_id);
     let stored = StoredIdentity { node_id: random_node_id()?, cluster_id, ..Default::default() };
-    let identity = Arc::new(Identity::new(stored, None, config.feature_versions(), Vec::new()));
+    let identity = Arc::new(Identity::new(stored, None, config, Vec::new()));
     let client = Client::new(Tls::from_config(&config.security()?)?, identity);
     let mut hellos = Vec::new();
     for address in config.join.iter().chain(&config.peers).filter(|a| !is_service(a)) {

@@ -163,7 +163,8 @@ impl Config {
         self
     }
 
-    /// A secret that all nodes share. It encrypts and authenticates their connections.
+    /// A secret that all nodes share. It encrypts and authenticates their connections. It needs at
+    /// least 16 bytes, and should be random, like the output of `openssl rand -hex 32`.
     pub fn secret(mut self, secret: impl Into<String>) -> Self {
         self.security = Security::Secret(secret.into(), Vec::new());
         self
@@ -188,8 +189,8 @@ impl Config {
         self
     }
 
-    /// Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port can
-    /// then read and write.
+    /// Lets anyone who can reach the port read and write, over unencrypted TCP. Otherwise a node
+    /// without credentials talks only to the same operating system user, on loopback.
     pub fn insecure(mut self, insecure: bool) -> Self {
         self.insecure = insecure;
         self
@@ -332,8 +333,8 @@ impl Config {
         self
     }
 
-    /// Allows HTTP on an address other than loopback without `http_users`. Anyone who can reach the
-    /// port can then read and write.
+    /// Lets anyone who can reach the HTTP port read and write. Otherwise a server without
+    /// `http_users` admits only the same operating system user, on loopback.
     pub fn http_allow_anonymous(mut self, allow: bool) -> Self {
         self.http.allow_anonymous = allow;
         self
@@ -418,8 +419,9 @@ impl Config {
 
     /// An SQLite file or dump from which a new cluster starts, such as a backup or the file that an
     /// application has used so far. The node that creates the cluster imports it once and leaves it
-    /// unchanged. It may be set on every node, and the file may be missing or empty. If it holds
-    /// other data than was imported, opening fails with `CONFIG_LOAD`.
+    /// unchanged. It may be set on every node, and only one needs the file, at the first start.
+    /// Opening fails with `CONFIG_LOAD` if none has it then, or if it holds other data than was
+    /// imported.
     pub fn import_file(mut self, file: impl Into<PathBuf>) -> Self {
         self.import_file = Some(host::absolute(file.into()));
         self

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_archive::Restored;
 use quorumlite_base::env::{self, blocking};
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::metrics::Counters;
 use quorumlite_consensus::Consensus;
 use quorumlite_transport::Local;
@@ -26,7 +26,6 @@ use crate::bootstrap::import::import;
 use crate::bootstrap::initialize::remove_unfinished;
 use crate::bootstrap::restore::{clear_first_peer, clear_interrupted, restore};
 use crate::config::Config;
-use crate::config::http_options::HttpOptions;
 use crate::databases::Databases;
 use crate::devices::Tokens;
 use crate::devices::outbox::Outbox;
@@ -84,8 +83,8 @@ pub struct ClusterCore {
 
 /// How the node was opened.
 struct Opening {
-    listen: Option<String>,
-    http: HttpOptions,
+    /// See [`Config::shared_digests`].
+    options: Vec<(&'static str, Vec<u8>)>,
     is_takeover: bool,
     restored: Option<Restored>,
 }
@@ -240,22 +239,18 @@ impl ClusterCore {
     }
 
     /// A directory that is open in this process can be opened again only as the same node.
+    ///
+    /// # Errors
+    /// `CONFIG_IN_USE` if an option would be ignored.
     pub fn check_same(&self, config: &Config) -> Result<()> {
-        let same_node = config.node_id.as_deref().is_none_or(|id| id == self.replica.node_id());
-        let same_options = (config.listen.is_none() || config.listen == self.opening.listen)
-            && (!config.is_dial_out() || self.replica.is_dial_out())
-            && (config.http.address.is_none() || config.http == self.opening.http);
-        // Options that worked while this process was a client must keep working.
-        if same_node && (same_options || self.opening.is_takeover || config.takeover.is_some()) {
-            return Ok(());
+        let mut unmet = config.unmet_options(&self.opening.options);
+        // The addresses were compared when this process became a client.
+        if self.opening.is_takeover || config.takeover.is_some() {
+            unmet.retain(|option| !config.is_seed(option));
         }
-        Err(Error::new(
-            ErrorCode::ConfigInUse,
-            format!(
-                "{} is already open in this process with a different node_id, listen or \
-                 HTTP option; close it first, or omit those options",
-                config.dir().display()
-            ),
-        ))
+        if config.node_id.as_deref().is_some_and(|id| id != self.replica.node_id()) {
+            unmet.push("node_id");
+        }
+        if unmet.is_empty() { Ok(()) } else { Err(config.options_in_use("this process", &unmet)) }
     }
 }

@@ -224,8 +224,7 @@ impl Starting {
             replica: replica.clone(),
         });
         let opening = Opening {
-            listen: config.listen.clone(),
-            http: config.http.clone(),
+            options: config.shared_digests(false),
             is_takeover: config.takeover.is_some(),
             restored,
         };

@@ -270,8 +270,8 @@ public object ErrorCode {
      */
     public const val CONFIG_BACKUPS: String = "CONFIG_BACKUPS"
     /**
-     * The SQLite file given to `load` or `import_file` is unreadable or damaged, or has changed
-     * since its import.
+     * The SQLite file given to `load` or `import_file` is missing, unreadable or damaged, or
+     * has changed since its import.
      */
     public const val CONFIG_LOAD: String = "CONFIG_LOAD"
     /**
@@ -384,8 +384,9 @@ public object ErrorCode {
      */
     public const val FORBIDDEN_APPEND_ONLY: String = "FORBIDDEN_APPEND_ONLY"
     /**
-     * Another node has a different secret or certificate authority, only one side uses TLS, or
-     * the backup store rejected the credentials.
+     * Another node has a different secret or certificate authority, only one side uses TLS,
+     * nodes without a secret have different users, or the backup store rejected the
+     * credentials.
      */
     public const val FORBIDDEN_CREDENTIALS: String = "FORBIDDEN_CREDENTIALS"
     /**
@@ -407,7 +408,10 @@ public object ErrorCode {
     public const val FORBIDDEN_VERSION: String = "FORBIDDEN_VERSION"
     /** The credentials are missing or wrong, or the user lacks a permission (401). */
     public const val HTTP_UNAUTHORIZED: String = "HTTP_UNAUTHORIZED"
-    /** The request's origin or host name is not allowed (403). */
+    /**
+     * The request's origin or host name is not allowed, or a server without users was called by
+     * another operating system user (403).
+     */
     public const val HTTP_FORBIDDEN: String = "HTTP_FORBIDDEN"
     /** The node was closed. */
     public const val CLOSED: String = "CLOSED"

@@ -119,7 +119,10 @@ public data class Config(
      * need only a majority. With `bootstrapExpect`, one DNS name can stand for all of them.
      */
     val peers: List<String> = emptyList(),
-    /** A secret that all nodes share. It encrypts and authenticates their connections. */
+    /**
+     * A secret that all nodes share. It encrypts and authenticates their connections. It needs
+     * at least 16 bytes, and should be random, like the output of `openssl rand -hex 32`.
+     */
     val secret: String? = null,
     /**
      * The PEM file of the certificate authority that signed every node's certificate. Use it
@@ -131,8 +134,8 @@ public data class Config(
     /** The PEM file of this node's private key. */
     val key: String? = null,
     /**
-     * Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port
-     * can then read and write.
+     * Lets anyone who can reach the port read and write, over unencrypted TCP. Otherwise a node
+     * without credentials talks only to the same operating system user, on loopback.
      */
     val insecure: Boolean = false,
     /**
@@ -228,8 +231,8 @@ public data class Config(
      */
     val httpUsers: String? = null,
     /**
-     * Allows HTTP on an address other than loopback without `httpUsers`. Anyone who can reach
-     * the port can then read and write.
+     * Lets anyone who can reach the HTTP port read and write. Otherwise a server without
+     * `httpUsers` admits only the same operating system user, on loopback.
      */
     val httpAllowAnonymous: Boolean = false,
     /** The PEM file of the certificate chain for HTTPS. Use it with `httpKey`. */
@@ -287,8 +290,9 @@ public data class Config(
     /**
      * An SQLite file or dump from which a new cluster starts, such as a backup or the file that
      * an application has used so far. The node that creates the cluster imports it once and
-     * leaves it unchanged. It may be set on every node, and the file may be missing or empty.
-     * If it holds other data than was imported, opening fails with `CONFIG_LOAD`.
+     * leaves it unchanged. It may be set on every node, and only one needs the file, at the
+     * first start. Opening fails with `CONFIG_LOAD` if none has it then, or if it holds other
+     * data than was imported.
      */
     val importFile: String? = null,
     /**

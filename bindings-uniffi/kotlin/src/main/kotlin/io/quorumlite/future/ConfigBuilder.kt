@@ -52,7 +52,10 @@ public class ConfigBuilder(dir: String) {
     public fun peers(value: List<String>): ConfigBuilder =
         apply { config = config.copy(peers = value.toList()) }
 
-    /** A secret that all nodes share. It encrypts and authenticates their connections. */
+    /**
+     * A secret that all nodes share. It encrypts and authenticates their connections. It needs
+     * at least 16 bytes, and should be random, like the output of `openssl rand -hex 32`.
+     */
     public fun secret(value: String): ConfigBuilder =
         apply { config = config.copy(secret = value) }
 
@@ -72,8 +75,8 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(key = value) }
 
     /**
-     * Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port
-     * can then read and write.
+     * Lets anyone who can reach the port read and write, over unencrypted TCP. Otherwise a node
+     * without credentials talks only to the same operating system user, on loopback.
      */
     public fun insecure(value: Boolean): ConfigBuilder =
         apply { config = config.copy(insecure = value) }
@@ -208,8 +211,8 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(httpUsers = value) }
 
     /**
-     * Allows HTTP on an address other than loopback without `httpUsers`. Anyone who can reach
-     * the port can then read and write.
+     * Lets anyone who can reach the HTTP port read and write. Otherwise a server without
+     * `httpUsers` admits only the same operating system user, on loopback.
      */
     public fun httpAllowAnonymous(value: Boolean): ConfigBuilder =
         apply { config = config.copy(httpAllowAnonymous = value) }
@@ -291,8 +294,9 @@ public class ConfigBuilder(dir: String) {
     /**
      * An SQLite file or dump from which a new cluster starts, such as a backup or the file that
      * an application has used so far. The node that creates the cluster imports it once and
-     * leaves it unchanged. It may be set on every node, and the file may be missing or empty.
-     * If it holds other data than was imported, opening fails with `CONFIG_LOAD`.
+     * leaves it unchanged. It may be set on every node, and only one needs the file, at the
+     * first start. Opening fails with `CONFIG_LOAD` if none has it then, or if it holds other
+     * data than was imported.
      */
     public fun importFile(value: String): ConfigBuilder =
         apply { config = config.copy(importFile = value) }
