@@ -25,6 +25,7 @@ from sites import Site
 TABLE = "CREATE TABLE IF NOT EXISTS t(v, padding)"
 ROWS = "SELECT v FROM t ORDER BY rowid"
 PING = "ping "
+QUESTION = "waits until you choose"
 
 # The functions that the tests call in the application.
 PRELUDE = f"""
@@ -260,6 +261,8 @@ class Deployment:
     """Three members that have not started. Once they have, `active` runs the application."""
 
     active: Member
+    # Whether `start` chooses the cluster's data if a machine asks about its files.
+    rejects_files = False
 
     def __init__(self, folder: Path) -> None:
         self.members = [Member(folder / name) for name in ("n1", "n2", "n3")]
@@ -304,7 +307,15 @@ class Deployment:
         offsets = {member: len(member.errors()) for member in self.members if not member.process}
         self.spawn()
         role = re.compile("standby: the command runs on|active: ")
-        eventually(lambda: all(role.search(member.errors(), offsets[member]) for member in offsets))
+
+        def has_role(member: Member) -> bool:
+            log = member.errors()[offsets[member] :]
+            if self.rejects_files and QUESTION in log:
+                member.call("reject", member.node)
+            return bool(role.search(log))
+
+        # One machine may wait for the answer on a later one, so all are asked each time.
+        eventually(lambda: sum(map(has_role, offsets)) == len(offsets))
         return self.find_active()
 
     def start_with(self, rows: list[int], name: str = "app.db") -> Member:

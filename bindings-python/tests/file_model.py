@@ -2,6 +2,8 @@
 
 Every committed row has a value of its own. The model has no operation for a change by another
 program, or for anything on a standby or a stopped machine, because those change no database.
+After such a change, the machine that has last run the application asks the user: `reject` changes
+nothing, and `adopt` is a `load`.
 """
 
 from dataclasses import dataclass, field, replace

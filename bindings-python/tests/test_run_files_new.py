@@ -132,6 +132,7 @@ def test_leftovers_of_a_joiner_are_set_aside(deployment: Deployment, single: Mem
     single.replace_file([7])
     single.replace_file([8], "leftover.db")
     deployment.members.append(single)
+    deployment.rejects_files = True
     deployment.start()
     deployment.move_to(single)
     assert [rows_in(path) for path in single.kept("leftover.db")] == [[8]]

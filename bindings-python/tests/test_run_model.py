@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 from deployments import (
+    QUESTION,
     Deployment,
     Member,
     cleaning_up,
@@ -46,6 +47,7 @@ class Scenario:
 
     def __init__(self, deployment: Deployment, disks: dict[str, LoopDisk]) -> None:
         self.deployment = deployment
+        deployment.rejects_files = True
         self.disks = disks
         self.checker = Checker(deployment)
         self.random = random.Random(SEED)
@@ -71,6 +73,7 @@ class Scenario:
             self.tamper_with_active: 4,
             self.tamper_with_standby: 2,
             self.tamper_while_stopped: 2,
+            self.work_without_run: 2,
             self.stop_or_start_standby: 4,
             self.interrupt_commit: 4,
         }
@@ -355,6 +358,24 @@ class Scenario:
         self.checker.expect_one_of(self.model)
         if foreign_rows:
             self.checker.expect_kept(member, name, foreign_rows)
+
+    def work_without_run(self) -> None:
+        self.start_all()
+        name = self.busy_name()
+        member = self.active
+        self.deployment.stop()
+        value = next(self.numbers)
+        write_plain(member.data / name, [value])
+        rows = [*self.model.databases[name], value]
+        asked = len(member.lines(QUESTION))
+        self.deployment.spawn()
+        eventually(lambda: len(member.lines(QUESTION)) > asked)
+        choice = self.choose("adopt", "reject")
+        member.tool(choice, member.node)
+        eventually(lambda: all(it["application"] for it in member.status()["members"]))
+        self.deployment.find_active()
+        self.checker.expect(self.model.load(name, rows) if choice == "adopt" else self.model)
+        self.checker.expect_kept(member, name, rows)
 
     def tamper(self, member: Member, name: str, *more_ways: str) -> list[int] | None:
         """Do something that must change no database. Return the rows that must be kept, if any."""

@@ -2,8 +2,10 @@
 
 import os
 import shutil
+import signal
 import sqlite3
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -138,3 +140,31 @@ def test_owners_reach_a_new_member_through_a_snapshot(members: list[Site]) -> No
     assert ((third.data / "app.db").owner(), (third.data / "app.db").group()) == ("daemon",) * 2
     assert (third.data.stat().st_uid, third.data.stat().st_gid) == (54321, 54322)
     assert second.data.stat().st_uid == os.geteuid()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs leases")
+def test_a_disk_that_stalls_once_does_not_delay_later_changes(members: list[Site]) -> None:
+    """The pause after a comparison depends on how long comparisons take."""
+    import fcntl  # Windows lacks it.
+
+    first, _, third = sites.start(members)
+    first.sql(CREATE)
+    first.run("os.chmod('data/app.db', 0o644)")
+    until_modes(third, {"app.db": 0o644})
+    record = third.node / "quorumlite.permissions"
+    eventually(lambda: record.exists() and " 644" in record.read_text())
+    # The node cannot open the file for its next record while this has a lease on it.
+    handler = signal.signal(signal.SIGIO, signal.SIG_IGN)
+    lease = os.open(f"{record}.new", os.O_RDONLY | os.O_CREAT)
+    try:
+        fcntl.fcntl(lease, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+        first.run("os.chmod('data/app.db', 0o640)")
+        until_modes(third, {"app.db": 0o640})
+        time.sleep(2)
+    finally:
+        os.close(lease)
+        signal.signal(signal.SIGIO, handler)
+    began = time.monotonic()
+    first.run("os.chmod('data/app.db', 0o660)")
+    until_modes(third, {"app.db": 0o660})
+    assert time.monotonic() - began < 40

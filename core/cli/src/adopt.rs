@@ -1,5 +1,5 @@
-//! `quorumlite adopt`: names this machine as the source of the files that the cluster does not
-//! have.
+//! `quorumlite adopt` and `quorumlite reject`: the user's choice for or against the files of this
+//! machine.
 
 use std::path::Path;
 
@@ -29,4 +29,16 @@ pub fn adopt(dir: &Path, json: bool) -> Result<(), Failure> {
         format!("adopted {}", names.join(", "))
     };
     Ok(print_result(json, json!({ "adopted": names }), &text)?)
+}
+
+/// Asks the running node in `dir`.
+pub fn reject(dir: &Path, json: bool) -> Result<(), Failure> {
+    require_database(dir)?;
+    let paths = Mount::open(&resolve(dir))?.reject_files()?;
+    let text = if paths.is_empty() {
+        "no file of this machine waits for a decision".to_owned()
+    } else {
+        format!("the cluster's data stays. These files remain set aside: {}", paths.join(", "))
+    };
+    Ok(print_result(json, json!({ "rejected": paths }), &text)?)
 }

@@ -66,12 +66,21 @@ Examples:
     },
     /// Replicate the SQLite files of this machine that the cluster does not have.
     ///
-    /// Use it if `quorumlite run` says that the files of the machines differ. The files of the same
-    /// names on the other machines are set aside. It changes no existing database: `load` does
-    /// that.
+    /// Use it if `quorumlite run` waits for you to choose, and this machine has the right files. Those
+    /// that `run` has asked about replace the cluster's databases, which can be undone for an hour.
+    /// If the application is running, restart it afterwards.
     #[command(after_help = "Example:\n  quorumlite adopt data/.quorumlite")]
     Adopt {
         /// The data directory of the running member that has the right files.
+        dir: PathBuf,
+    },
+    /// Continue with the cluster's databases instead of this machine's files.
+    ///
+    /// Use it if `quorumlite run` waits for you to choose. The files stay set aside until you delete
+    /// them.
+    #[command(after_help = "Example:\n  quorumlite reject data/.quorumlite")]
+    Reject {
+        /// The data directory of the running member that has the wrong files.
         dir: PathBuf,
     },
     /// List the folders that `run --files` replicates, or bring their deleted files back.

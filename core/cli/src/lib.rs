@@ -95,6 +95,7 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
             supervisor::move_command::move_application(&dir, member, json)
         }
         Command::Adopt { dir } => adopt::adopt(&dir, json),
+        Command::Reject { dir } => adopt::reject(&dir, json),
         #[cfg(target_os = "linux")]
         Command::Files(args) => files::files(args, json),
         Command::Serve(serve) => serve::serve(serve, json),

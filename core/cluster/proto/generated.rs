@@ -247,6 +247,12 @@ pub struct CompareFilesResponse {
     /// Its application runs on the other machines too.
     #[prost(bool, tag = "6")]
     pub runs_everywhere: bool,
+    /// It has run the application last, and has yet to find out whether its files have changed since.
+    #[prost(bool, tag = "7")]
+    pub is_checking: bool,
+    /// They have, and the user must answer this before the application starts anywhere.
+    #[prost(string, optional, tag = "8")]
+    pub question: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OfferedFile {

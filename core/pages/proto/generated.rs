@@ -149,7 +149,7 @@ pub struct Request {
     pub timeout_ms: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "2, 3, 4, 5, 6, 7, 8, 16, 9, 10, 11, 12, 13, 14, 15, 17, 18, 19, 20, 21, 30, 31, 32, 45, 46"
+        tags = "2, 3, 4, 5, 6, 7, 8, 16, 9, 10, 11, 12, 13, 14, 15, 17, 18, 40, 19, 20, 21, 30, 31, 32, 45, 46"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -202,10 +202,13 @@ pub mod request {
         AwaitChunks(super::Empty),
         /// Takes one step in adopting the files of new places. The reply says what the application must wait for.
         #[prost(message, tag = "17")]
-        CompareFiles(super::Empty),
+        CompareFiles(super::CompareFiles),
         /// Adopts this machine's files that the cluster does not have, on the user's word.
         #[prost(message, tag = "18")]
         AdoptFiles(super::Empty),
+        /// Lets the application continue without this machine's undecided files, on the user's word.
+        #[prost(message, tag = "40")]
+        RejectFiles(super::Empty),
         #[prost(message, tag = "19")]
         Load(super::Load),
         #[prost(message, tag = "20")]
@@ -230,6 +233,12 @@ pub mod request {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Empty {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareFiles {
+    /// The application cannot start without a majority anyway, so it waits until the other members can be asked.
+    #[prost(bool, tag = "1")]
+    pub needs_majority: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Open {
     #[prost(string, tag = "1")]
@@ -406,6 +415,9 @@ pub struct Reply {
     /// It is missing if the file is not replicated.
     #[prost(string, optional, tag = "21")]
     pub located: ::core::option::Option<::prost::alloc::string::String>,
+    /// The paths of the rejected files.
+    #[prost(string, repeated, tag = "40")]
+    pub rejected: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Where the pages of an `Overlay` are.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

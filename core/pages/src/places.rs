@@ -7,6 +7,7 @@
 //! The database [`MAIN`] is the first place if that is a single file, and otherwise `main.db` in
 //! the data directory.
 
+mod arguments;
 mod conflicts;
 #[cfg(unix)]
 mod link_owner;
@@ -26,6 +27,7 @@ use quorumlite_base::host::private::{self, Existing};
 use quorumlite_base::host::{absolute, exposed, system};
 use sha2::{Digest, Sha256};
 
+use self::arguments::Argument;
 pub use self::links::is_on_network;
 use crate::file::at;
 use crate::files::{Paths, with_suffix};
@@ -83,18 +85,8 @@ impl Places {
                 let message = format!("cannot replicate {}: {reason}", argument.display());
                 Error::new(ErrorCode::ConfigDatabases, message)
             };
-            let text = argument.to_str().filter(|text| !text.is_empty() && !text.contains('\n'));
-            let text = text.ok_or_else(|| invalid(&"the path must be one line of UTF-8"))?;
-            let (fixed, rest) = match text.find(['*', '?']) {
-                Some(at) => {
-                    text.split_at(text[..at].rfind(std::path::is_separator).map_or(0, |i| i + 1))
-                }
-                None if text.ends_with(std::path::is_separator) || argument.is_dir() => {
-                    (text, "**/*")
-                }
-                None => (text, ""),
-            };
-            let named = Path::new(".").join(fixed);
+            let Argument { fixed: named, rest } = Argument::parse(argument)
+                .ok_or_else(|| invalid(&"the path must be one line of UTF-8"))?;
             let fixed = resolve_place(&named);
             links::check_named(&named, &fixed)?;
             let Places { root, patterns, .. } = match &mut places {
@@ -104,7 +96,7 @@ impl Places {
             let fixed = relative(root, &fixed);
             let fixed =
                 fixed.ok_or_else(|| invalid(&"it must be on the drive of the first database"))?;
-            let parts = [Pattern::escape(&fixed), rest.replace(std::path::MAIN_SEPARATOR, "/")];
+            let parts = [Pattern::escape(&fixed), rest];
             let pattern = parts.join("/");
             patterns.push(Pattern::new(pattern.trim_matches('/')).map_err(|e| invalid(&e))?);
             patterns.sort();
@@ -211,6 +203,21 @@ impl Places {
         Places { patterns: keys.iter().filter_map(pattern).collect(), ..self.clone() }
     }
 
+    /// Whether these places include the one with another machine's [key](Places::keys). A wildcard of
+    /// theirs may stand for one in the key.
+    pub fn covers_key(&self, key: &str) -> bool {
+        let name = if key == MAIN_KEY { MAIN } else { key };
+        self.patterns.iter().any(|pattern| self.key_of(pattern) == key) || self.has_place(name)
+    }
+
+    /// The place with another machine's [key](Places::keys), for a message.
+    pub fn describe_key(&self, key: &str) -> String {
+        if key == MAIN_KEY {
+            return "a single file as its first --database".to_owned();
+        }
+        self.join(key.trim_end_matches("**/*")).display().to_string()
+    }
+
     /// The file of [`MAIN`] in the root, if the first place is a single file.
     pub fn main_file(&self) -> Option<&str> {
         self.main.as_deref()
@@ -242,6 +249,16 @@ impl Places {
     /// The shell command that replicates the files of this machine that the cluster does not have.
     pub fn adopt_command(&self) -> String {
         command(&["adopt", &self.dir.to_string_lossy()])
+    }
+
+    /// The shell command that lets the application continue without this machine's files.
+    pub fn reject_command(&self) -> String {
+        command(&["reject", &self.dir.to_string_lossy()])
+    }
+
+    /// The shell command that drops the database `name`.
+    pub fn drop_command(&self, name: &str) -> String {
+        command(&["databases", &self.dir.to_string_lossy(), "drop", name])
     }
 
     /// Whether this has the root and every place of `other`.

@@ -1,7 +1,7 @@
 //! The calls with which `quorumlite run` replicates an application's own SQLite files.
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorumlite_base::env;
@@ -10,6 +10,7 @@ use quorumlite_base::host::private::{self, Existing};
 use quorumlite_cluster::DataDirectory;
 pub use quorumlite_pages::PROGRESS_TARGET;
 pub use quorumlite_pages::proto::{Runner, Supervise};
+use quorumlite_pages::store::stored_synced_index;
 pub use quorumlite_pages::store::{FILES_TARGET, copies_folder, original_path};
 pub use quorumlite_pages::{FOLDER, MAIN, Paths, Places, markers, names, resolve};
 pub use quorumlite_vfs::{
@@ -20,6 +21,18 @@ pub use quorumlite_vfs::{
 /// How long another process may take to save its places.
 const SAVE_TIME: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// As [`Places::parse`], for a node that is about to start. Blocks.
+///
+/// # Errors
+/// Those of that function, and of [`Places::check_not_switched`].
+pub fn parse_places(arguments: &[PathBuf]) -> Result<Places> {
+    let places = Places::parse(arguments)?;
+    if let Some(first) = arguments.first() {
+        places.check_not_switched(first, stored_synced_index)?;
+    }
+    Ok(places)
+}
 
 /// Makes the node in the data directory of `places` use them from its next start, unless it has
 /// them among its own already. Returns the node's places. Blocks.

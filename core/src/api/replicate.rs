@@ -84,6 +84,9 @@ pub fn replicate_with(
     // Without the mount, a connection would write to the plain file.
     std::mem::forget((mount.clone(), node.clone()));
     if supervised.is_none() {
+        if node.is_owner() {
+            mount.places().save_arguments(&databases)?;
+        }
         await_existing_files(&mount, options.timeout)?;
         let request =
             Supervise { runner: Runner::Library.into(), is_instance: true, ..Supervise::default() };
@@ -95,7 +98,7 @@ pub fn replicate_with(
 /// Waits until the cluster has adopted the files with which its machines have started.
 fn await_existing_files(mount: &Mount, timeout: Duration) -> Result<()> {
     let deadline = env::now() + timeout;
-    while let Some(reason) = mount.compare_files()? {
+    while let Some(reason) = mount.compare_files(false)? {
         if env::now() >= deadline {
             return Err(Error::new(ErrorCode::DatabaseUnavailable, reason));
         }
@@ -105,7 +108,7 @@ fn await_existing_files(mount: &Mount, timeout: Duration) -> Result<()> {
 }
 
 fn mount(databases: &[PathBuf]) -> Result<Arc<Mount>> {
-    let places = crate::api::pages::set_places(Places::parse(databases)?)?;
+    let places = crate::api::pages::set_places(crate::api::pages::parse_places(databases)?)?;
     places.search_links(usize::MAX);
     Mount::open(&quorumlite_cluster::canonical(places.dir())?)
 }

@@ -9,7 +9,9 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::absolute;
 use quorumlite_pages::may_have_hot_journal;
 use quorumlite_pages::proto::request::Call;
-use quorumlite_pages::proto::{Access, Empty, Load, Locate, Open, PlainFile, Reply, Supervise};
+use quorumlite_pages::proto::{
+    Access, CompareFiles, Empty, Load, Locate, Open, PlainFile, Reply, Supervise,
+};
 
 use crate::client::{Client, should_retry};
 use crate::mount::{Mount, Options};
@@ -37,22 +39,32 @@ impl Mount {
     }
 
     /// Lets the cluster adopt the files that were there before a place was replicated. Returns why
-    /// the application must still wait, if it must. The call should then be repeated.
+    /// the application must still wait, if it must. The call should then be repeated. An application
+    /// that `needs_majority` to start also waits until the other machines can be asked.
     ///
     /// # Errors
     /// `Config` (`CONFIG_DATABASES`) if the members' places give one file two names; the node or a
     /// majority cannot be reached.
-    pub fn compare_files(&self) -> Result<Option<String>> {
-        Ok(self.call(Call::CompareFiles(Empty {}), env::FOREVER)?.waits_for)
+    pub fn compare_files(&self, needs_majority: bool) -> Result<Option<String>> {
+        Ok(self.call(Call::CompareFiles(CompareFiles { needs_majority }), env::FOREVER)?.waits_for)
     }
 
-    /// Replicates every SQLite file in this machine's places that the cluster does not have,
-    /// whatever the other machines have. Returns their names.
+    /// Replicates every SQLite file in this machine's places that the cluster does not have, or that
+    /// waits for a decision, whatever the other machines have. Returns their names.
     ///
     /// # Errors
     /// The node cannot be reached, or a file was not adopted.
     pub fn adopt_files(&self) -> Result<Vec<String>> {
         Ok(self.call(Call::AdoptFiles(Empty {}), env::FOREVER)?.adopted)
+    }
+
+    /// Lets the application continue without the files of this machine that wait for a decision.
+    /// Returns where they were set aside.
+    ///
+    /// # Errors
+    /// The node cannot be reached; disk errors.
+    pub fn reject_files(&self) -> Result<Vec<String>> {
+        Ok(self.call(Call::RejectFiles(Empty {}), env::FOREVER)?.rejected)
     }
 
     /// Makes the private file `copy` the database `name`, which need not exist or be readable.

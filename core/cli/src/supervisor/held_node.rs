@@ -80,6 +80,9 @@ impl HeldNode {
             // Without any variables, this process may have attached to a member.
             let is_member = node.status()?.address.is_some();
             let duty = early.map_or_else(|| Duty::choose(dir, args, is_member, port_error), Ok)?;
+            if node.is_owner() || matches!(duty, Duty::Supervise(..)) {
+                replication.save_arguments()?;
+            }
             summary::print(&replication, &node, is_new, has_peers).await?;
             Ok::<_, Error>((is_member, duty))
         };
@@ -115,7 +118,8 @@ impl HeldNode {
     /// Takes one step in adopting the databases and the folders with which the cluster starts. Returns
     /// why the command must still wait, if it must.
     pub async fn compare_files(&self) -> Result<Option<String>> {
-        if let Some(reason) = self.replication.compare_files().await? {
+        let needs_majority = self.instances() == Some(Instances::One);
+        if let Some(reason) = self.replication.compare_files(needs_majority).await? {
             return Ok(Some(reason));
         }
         let is_in_instance = match self.duty {

@@ -53,6 +53,7 @@ impl Supervisor<'_> {
             if !self.wait_for_files().await? {
                 return Err(Failure::Interrupted);
             }
+            alarms::report(self.held.node.clone(), false);
             return match self.run_here().await? {
                 End::Failed { reason, status } => {
                     Failure::usage(reason).report(false);
@@ -72,6 +73,7 @@ impl Supervisor<'_> {
         if !self.wait_for_files().await? {
             return Ok(None);
         }
+        alarms::report(self.held.node.clone(), true);
         loop {
             let lock = (instances == Instances::One).then_some(ACTIVE_LOCK);
             let Some(acquired) = self.wait_for_lock(lock, backoff.until).await? else {
@@ -94,11 +96,15 @@ impl Supervisor<'_> {
                 End::Failed { reason, .. } => reason,
             };
             backoff.record(&reason, began.elapsed()).await;
+            // The files may be the reason, and this machine is then no standby.
+            if !self.wait_for_files().await? {
+                return Ok(None);
+            }
         }
     }
 
-    /// Waits until the cluster has adopted the files of new places. Without them, the application
-    /// would create empty databases. Returns false if `run` is told to stop meanwhile.
+    /// Waits until the application would find the right data here, and its commits would be
+    /// replicated. Returns false if `run` is told to stop meanwhile.
     async fn wait_for_files(&mut self) -> Result<bool, Failure> {
         let held = self.held;
         let once = self.held.instances().is_none();
@@ -117,6 +123,7 @@ impl Supervisor<'_> {
                 Err(error) if error.kind() == ErrorKind::Config => return Err(error.into()),
                 Err(error) => error.message().to_owned(),
             };
+            self.monitor.intent.send_if_modified(|intent| std::mem::take(&mut intent.has_files));
             if let Some(reason) = self.monitor.condition.borrow().stopped.clone() {
                 return Err(unavailable(ErrorCode::NodeStopped, reason));
             }
@@ -131,7 +138,6 @@ impl Supervisor<'_> {
             }
         }
         self.monitor.intent.send_modify(|intent| intent.has_files = true);
-        alarms::report(self.held.node.clone(), self.held.instances().is_some());
         Ok(true)
     }
 

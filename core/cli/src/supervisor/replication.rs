@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use quorumlite::host::create_data_directory;
 use quorumlite::pages::{
-    Mount, Options, Places, Runner, Supervise, check_format, markers, set_places,
+    Mount, Options, Runner, Supervise, check_format, markers, parse_places, set_places,
 };
 use quorumlite::supervision::{Fence, Instance};
 use quorumlite::{Error, ErrorCode, Result};
@@ -35,6 +35,8 @@ pub struct Replication {
     /// The library that the command's processes load.
     pub extension: PathBuf,
     pub folders: Folders,
+    /// All places, as the user has named them.
+    arguments: Vec<PathBuf>,
     mount: Arc<Mount>,
     options: Options,
     adopts_replaced: bool,
@@ -55,7 +57,7 @@ impl Replication {
             return Err(Error::new(ErrorCode::ConfigDatabases, message));
         };
         // These checks come first, so that a refusal leaves nothing behind.
-        let places = Places::parse(&all)?;
+        let places = parse_places(&all)?;
         root::protect(places.dir())?;
         if args.if_active {
             check_job_directory(places.dir(), &first)?;
@@ -80,6 +82,7 @@ impl Replication {
             first,
             extension,
             folders: Folders::new(folder_options, &mount, options),
+            arguments: all,
             mount,
             options,
             adopts_replaced: args.adopt_replaced,
@@ -105,9 +108,16 @@ impl Replication {
     }
 
     /// See [`Mount::compare_files`].
-    pub async fn compare_files(&self) -> Result<Option<String>> {
+    pub async fn compare_files(&self, needs_majority: bool) -> Result<Option<String>> {
         let mount = self.mount.clone();
-        spawn_blocking(move || mount.compare_files()).await.map_err(|_| Error::closed())?
+        spawn_blocking(move || mount.compare_files(needs_majority))
+            .await
+            .map_err(|_| Error::closed())?
+    }
+
+    /// Lets the node notice if a link in the arguments is switched.
+    pub fn save_arguments(&self) -> Result<()> {
+        self.mount.places().save_arguments(&self.arguments)
     }
 
     /// Records that another machine runs the application, so that new files here are leftovers.

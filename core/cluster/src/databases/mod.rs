@@ -10,6 +10,7 @@ mod written;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::consistency::Consistency;
@@ -66,6 +67,8 @@ pub struct Databases {
     pub(crate) timeout: Duration,
     /// Is cancelled when the background work has ended, perhaps with its runtime.
     ended: CancellationToken,
+    /// [`Databases::prepare_for_joins`] has started the exchange of leases.
+    has_early_leases: AtomicBool,
 }
 
 impl Databases {
@@ -106,7 +109,27 @@ impl Databases {
             written: WrittenTables::new(replica),
             timeout,
             ended,
+            has_early_leases: false.into(),
         })
+    }
+
+    /// Lets a standalone node adopt its changed files while it waits for its first peers, which could
+    /// not copy them otherwise.
+    pub(crate) fn prepare_for_joins(
+        self: &Arc<Self>,
+        tasks: &TaskTracker,
+        stop: &CancellationToken,
+    ) {
+        if !self.files.checker.must_check_before_joins() {
+            return;
+        }
+        self.has_early_leases.store(true, Ordering::SeqCst);
+        let databases = self.clone();
+        let work = async move {
+            let checks = databases.files.checker.check_before_joins();
+            tokio::join!(databases.write_locks.leases.run(), checks);
+        };
+        env::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(work).in_current_span());
     }
 
     /// Starts serving connections, and the background work. The node must have caught up with its
@@ -138,8 +161,13 @@ impl Databases {
     /// The background work, which runs until it is dropped.
     async fn run(&self, scrub_interval: Duration) {
         let files = &self.files;
+        let leases = async {
+            if !self.has_early_leases.load(Ordering::SeqCst) {
+                self.write_locks.leases.run().await;
+            }
+        };
         tokio::join!(
-            self.write_locks.leases.run(),
+            leases,
             files.checker.keep_syncing(),
             files.runners.complete_later(),
             files.checker.keep_checking(),

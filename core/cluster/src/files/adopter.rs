@@ -9,6 +9,7 @@
 //! A rename sends the pages in chunks, like any adoption, and its last entry both creates the new
 //! name and drops the old one. So no replica has to rename a file in step with its log.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -152,11 +153,24 @@ impl Adopter {
     /// log index of that commit.
     pub(crate) async fn load(&self, load: Load, deadline: Instant) -> Result<u64> {
         check_name(&load.database)?;
-        self.context.refresh(deadline).await?;
-        let ticket = self.acquirer.lock_settled(&load.database, deadline).await?;
         let file = self.context.store.places().dir().join(load.path);
-        self.commit_changes(&ticket, load.fence, Bytes::new(), move |store, name, send| {
-            store.adoption().load(name, &file, |path| prepare_plain_file(path, false), send)
+        self.load_file(&load.database, file, load.fence, deadline).await
+    }
+
+    /// As [`Adopter::load`], for the private copy `file`.
+    pub(super) async fn load_file(
+        &self,
+        name: &str,
+        file: PathBuf,
+        fence: Option<Fence>,
+        deadline: Instant,
+    ) -> Result<u64> {
+        self.context.refresh(deadline).await?;
+        let ticket = self.acquirer.lock_settled(name, deadline).await?;
+        self.commit_changes(&ticket, fence, Bytes::new(), move |store, name, send| {
+            store.adoption().load(name, &file, |path| prepare_plain_file(path, false), send)?;
+            // The user has chosen this database's content.
+            store.undecided().decide(|file| file.name == name)
         })
         .await?;
         Ok(self.locks.change(&ticket.name, |lock| lock.required_index()))

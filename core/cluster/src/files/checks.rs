@@ -10,10 +10,11 @@ use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::markers;
 use quorumlite_pages::proto::{Runner, Supervise};
-use quorumlite_pages::store::Store;
+use quorumlite_pages::store::{Store, Watch};
 use tokio::sync::watch;
 
 use super::context::Context;
+use super::coverage;
 use super::permissions::PermissionSync;
 use super::reconcile::Reconciler;
 use super::runners::Runners;
@@ -40,6 +41,8 @@ pub(crate) struct Checker {
     activity: watch::Sender<()>,
     /// The SQLite files in the places that were not replicated at the last search.
     pub(super) unreplicated: Mutex<BTreeSet<String>>,
+    /// Why the last [`coverage::check`] has failed.
+    pub(super) uncovered: Mutex<Option<String>>,
 }
 
 impl Checker {
@@ -56,6 +59,7 @@ impl Checker {
             permissions: permissions.clone(),
             activity: watch::Sender::default(),
             unreplicated: Mutex::default(),
+            uncovered: Mutex::default(),
         })
     }
 
@@ -86,11 +90,23 @@ impl Checker {
         }
         // `run` watches this folder.
         self.context.on_store(Store::note_use).await?;
+        if next.is_some() {
+            // The watch is still on if this node has taken over from another process.
+            self.context.on_store(|store| store.undecided().end_watch([])).await?;
+        }
         if request.is_instance {
+            self.check_coverage().await?;
             self.set_leftovers_aside().await?;
         }
         self.runners.replace(current, next);
         Ok(())
+    }
+
+    /// Runs [`coverage::check`], and keeps its result for the status.
+    pub(super) async fn check_coverage(&self) -> Result<()> {
+        let checked = coverage::check(&self.context).await;
+        *self.uncovered.lock() = checked.as_ref().err().map(|error| error.message().to_owned());
+        checked
     }
 
     /// The application must not find databases that it did not have on the previous machine.
@@ -140,6 +156,12 @@ impl Checker {
             let includes_idle =
                 round.is_multiple_of(1 + self.context.store.known_databases() / IDLE_PER_CHECK);
             _ = self.check_files(SETTLE_TIME, includes_idle).await;
+            if has_places && self.runners.has_application() {
+                _ = self.check_coverage().await;
+            } else if self.is_returning() && self.runners.is_complete() {
+                // No application is coming that would end the watch.
+                _ = self.context.on_store(|store| store.undecided().end_watch([])).await;
+            }
             if has_places && env::now() >= next_scan {
                 let begun = env::now();
                 let scan = |store: &Store| {
@@ -151,6 +173,27 @@ impl Checker {
                 next_scan = env::now() + MAX_SCAN_INTERVAL.min(env::since(begun) * SCAN_SHARE);
             }
         }
+    }
+
+    /// Whether peers are about to join, and can copy a changed file only once it has been adopted.
+    pub(crate) fn must_check_before_joins(&self) -> bool {
+        let beginning = self.context.beginning;
+        let has_places = !self.context.store.places().is_empty();
+        has_places && beginning.is_joined_by_peers() && beginning.accepts_changes()
+    }
+
+    /// See [`Checker::must_check_before_joins`]. The node need not have opened yet.
+    pub(crate) async fn check_before_joins(&self) {
+        while self.is_returning() {
+            if self.context.refresh(env::now() + CHECK_INTERVAL).await.is_ok() {
+                _ = self.check_files(Duration::ZERO, true).await;
+            }
+            env::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    fn is_returning(&self) -> bool {
+        self.context.store.undecided().watch() == Some(Watch::Return)
     }
 
     /// Runs until it is dropped.

@@ -8,10 +8,12 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_consensus::MemberEntry;
-use quorumlite_pages::store::Store;
+use quorumlite_pages::store::{Store, Watch};
 use quorumlite_transport::Lane;
 
+use super::beginning::Beginning;
 use crate::codec;
+use crate::config::Config;
 use crate::proto::Method;
 use crate::replica::Replica;
 use crate::routing::reads::Reads;
@@ -23,21 +25,31 @@ pub(super) struct Context {
     reads: Arc<Reads>,
     /// The timeout of work that no connection has asked for.
     pub(super) timeout: Duration,
+    pub(super) beginning: Beginning,
 }
 
 impl Context {
-    pub(super) fn new(replica: &Arc<Replica>, reads: &Arc<Reads>, timeout: Duration) -> Context {
+    pub(super) fn new(replica: &Arc<Replica>, reads: &Arc<Reads>, config: &Config) -> Context {
         Context {
             replica: replica.clone(),
             store: replica.store().clone(),
             reads: reads.clone(),
-            timeout,
+            timeout: config.timeout,
+            beginning: Beginning::of(replica, config),
         }
     }
 
     /// The deadline of work that begins now, and that no connection has asked for.
     pub(super) fn deadline(&self) -> Instant {
         env::now() + self.timeout
+    }
+
+    /// Whether a changed file is judged as on a standalone node.
+    pub(super) fn is_standalone(&self) -> bool {
+        if self.store.undecided().watch() == Some(Watch::Return) && self.beginning.was_alone() {
+            return self.beginning.accepts_changes();
+        }
+        self.replica.has_only_copy()
     }
 
     /// Waits until the files have everything that the cluster has committed so far.

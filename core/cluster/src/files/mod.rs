@@ -12,10 +12,17 @@
 //! cluster starts. [`disputes`] makes all members refuse a dropped database's name if another file
 //! has taken it, and the [`scrub`] looks for damage in pages that nobody reads. [`folders`] makes
 //! commits wait for the application's other files.
+//!
+//! [`start`] keeps the application from starting on the wrong data: while this machine would not
+//! replicate a database ([`coverage`]), or while the user must choose between its file and the
+//! cluster's version ([`decisions`], [`beginning`]).
 
 mod adopter;
+mod beginning;
 mod checks;
 mod context;
+mod coverage;
+mod decisions;
 mod disputes;
 mod folders;
 mod new_places;
@@ -28,6 +35,7 @@ mod rules;
 mod runners;
 mod scrub;
 mod sources;
+mod start;
 mod status;
 
 use std::sync::Arc;
@@ -45,6 +53,7 @@ use self::reconcile::Reconciler;
 use self::repair::Repairer;
 pub(crate) use self::runners::Runners;
 use self::scrub::Scrubber;
+use self::start::StartGate;
 use crate::commit::{Committer, Decider};
 use crate::config::Config;
 use crate::replica::Replica;
@@ -60,7 +69,8 @@ pub(crate) struct Files {
     pub(crate) opener: Opener,
     pub(crate) permissions: Arc<PermissionSync>,
     pub(crate) checker: Arc<Checker>,
-    pub(crate) new_places: NewPlaces,
+    pub(crate) new_places: Arc<NewPlaces>,
+    pub(crate) start: StartGate,
     pub(crate) scrubber: Arc<Scrubber>,
     pub(crate) folders: Folders,
     context: Context,
@@ -75,7 +85,7 @@ impl Files {
         committer: &Arc<Committer>,
         config: &Config,
     ) -> Arc<Files> {
-        let context = Context::new(replica, reads, config.timeout);
+        let context = Context::new(replica, reads, config);
         let may_have_supervisor = config.has_sockets() && !context.store.places().is_empty();
         let runners = Runners::new(may_have_supervisor);
         let permissions = PermissionSync::new(&context, &runners, &write_locks.acquirer, committer);
@@ -86,9 +96,11 @@ impl Files {
         let reconciler =
             Reconciler::new(&context, acquirer, &runners, &adopter, &repairer, &disputes);
         let checker = Checker::new(&context, &runners, &reconciler, &permissions);
+        let new_places = Arc::new(NewPlaces::new(&context, &runners, &adopter, &checker, config));
         Arc::new(Files {
             opener: Opener::new(&context, &runners, &disputes, &reconciler),
-            new_places: NewPlaces::new(&context, &runners, &adopter, &checker, config),
+            start: StartGate::new(&context, &runners, &adopter, &checker, &new_places),
+            new_places,
             scrubber: Scrubber::new(&context, reads.pool.mount(), &checker),
             folders: Folders::new(replica),
             runners,

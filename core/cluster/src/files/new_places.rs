@@ -1,7 +1,7 @@
 //! [`NewPlaces`]: adopts the files that exist when a place is new: at a cluster's first start, or
 //! after the user has added a `--database`.
 //!
-//! Each `run` repeats [`NewPlaces::compare_files`] before it starts its command. All of them
+//! Each `run` repeats [`NewPlaces::find_obstacle`] before it starts its command. All of them
 //! [choose](super::sources) from the same answers, and each adopts its own share. A place stops
 //! being new when nothing is left to adopt, or when any member says that it has: the files of a
 //! machine that joins later are leftovers.
@@ -27,7 +27,7 @@ use crate::config::Config;
 use crate::proto::{CompareFilesRequest, CompareFilesResponse, Method, OfferedFile, Standing};
 
 /// A member that needs longer to hash its files continues, and has them ready for a later request.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct NewPlaces {
     context: Context,
@@ -39,8 +39,10 @@ pub(crate) struct NewPlaces {
     initial_members: usize,
     /// How often the user has named this machine as the source.
     choices: AtomicU64,
-    /// The result of the last comparison.
-    obstacle: Mutex<Option<Obstacle>>,
+    /// What the user must decide about the files of this machine.
+    pub(super) question: Mutex<Option<String>>,
+    /// Is locked while this machine's files are adopted. No application must start on a part of them.
+    pub(super) adopting: tokio::sync::Mutex<()>,
 }
 
 /// The members that can run the application.
@@ -63,11 +65,11 @@ pub(super) struct Obstacle {
 }
 
 impl Obstacle {
-    fn passing(reason: String) -> Option<Obstacle> {
+    pub(super) fn passing(reason: String) -> Option<Obstacle> {
         Some(Obstacle { reason, needs_user: false })
     }
 
-    fn lasting(reason: String) -> Option<Obstacle> {
+    pub(super) fn lasting(reason: String) -> Option<Obstacle> {
         Some(Obstacle { reason, needs_user: true })
     }
 }
@@ -88,29 +90,9 @@ impl NewPlaces {
             offers: Arc::default(),
             initial_members: config.initial_members(),
             choices: AtomicU64::new(0),
-            obstacle: Mutex::default(),
+            question: Mutex::default(),
+            adopting: tokio::sync::Mutex::default(),
         }
-    }
-
-    /// What has kept the application from starting at the last comparison.
-    pub(super) fn obstacle(&self) -> Option<Obstacle> {
-        self.obstacle.lock().clone()
-    }
-
-    /// Does this machine's part, and returns why the application must still wait, if it must.
-    ///
-    /// # Errors
-    /// `CONFIG_DATABASES` if the members' options give one file two names; disk and network errors.
-    pub(crate) async fn compare_files(&self) -> Result<Option<String>> {
-        let obstacle = self.find_obstacle().await?;
-        self.obstacle.lock().clone_from(&obstacle);
-        if obstacle.is_none() {
-            // This locks the files before the next regular check would.
-            self.context
-                .on_store(|store| store.watcher().find_suspects(Duration::ZERO, true))
-                .await?;
-        }
-        Ok(obstacle.map(|obstacle| obstacle.reason))
     }
 
     pub(crate) async fn machines(&self) -> Result<Machines> {
@@ -120,7 +102,7 @@ impl NewPlaces {
     }
 
     /// Adopts every file of this machine that the cluster does not have, and returns their names.
-    pub(crate) async fn adopt_all(&self) -> Result<Vec<String>> {
+    pub(super) async fn adopt_all(&self) -> Result<Vec<String>> {
         self.context.refresh(self.context.deadline()).await?;
         // A file that was just renamed is not new.
         self.checker.check_files(Duration::ZERO, true).await?;
@@ -133,7 +115,11 @@ impl NewPlaces {
         Ok(names.into_iter().collect())
     }
 
-    async fn find_obstacle(&self) -> Result<Option<Obstacle>> {
+    /// Does this machine's part, and returns why the application must still wait, if it must.
+    ///
+    /// # Errors
+    /// `CONFIG_DATABASES` if the members' options give one file two names; disk and network errors.
+    pub(super) async fn find_obstacle(&self) -> Result<Option<Obstacle>> {
         let mut hashed = Vec::new();
         loop {
             let places =
@@ -273,7 +259,7 @@ impl NewPlaces {
         ))
     }
 
-    fn check_same_names(&self, answers: &Answers) -> Result<()> {
+    pub(super) fn check_same_names(&self, answers: &Answers) -> Result<()> {
         let places = self.context.store.places();
         for (member, answer) in answers {
             if let Some(file) =
@@ -291,13 +277,24 @@ impl NewPlaces {
         Ok(())
     }
 
-    /// Returns the answers, including this member's, and who has not answered.
+    /// The places and the standing of each member that answers within `timeout`.
+    pub(super) async fn survey(&self, timeout: Duration) -> Result<Answers> {
+        Ok(self.ask_within(CompareFilesRequest::default(), timeout).await?.0)
+    }
+
     async fn ask_members(&self, request: CompareFilesRequest) -> Result<(Answers, Vec<String>)> {
+        self.ask_within(request, ANSWER_TIMEOUT).await
+    }
+
+    /// Returns the answers, including this member's, and who has not answered.
+    async fn ask_within(
+        &self,
+        request: CompareFilesRequest,
+        timeout: Duration,
+    ) -> Result<(Answers, Vec<String>)> {
         let membership = &self.context.replica.consensus.membership;
         let others: Vec<_> = membership.others().collect();
-        let ask = |member| {
-            self.context.ask_member(member, Method::CompareFiles, &request, ANSWER_TIMEOUT)
-        };
+        let ask = |member| self.context.ask_member(member, Method::CompareFiles, &request, timeout);
         let calls: Vec<_> = others.iter().map(ask).collect();
         let calls = join_all(calls);
         let own =
@@ -329,6 +326,20 @@ impl NewPlaces {
     ) -> Result<CompareFilesResponse> {
         let offers = self.offers.clone();
         let runners = self.runners.all().clone();
-        self.context.on_store(move |store| offers.answer(store, &request, &runners)).await?
+        let answer = move |store: &Store| -> Result<_> {
+            // In this order, no file is missed while the watch ends.
+            let undecided = store.undecided();
+            let is_unsure = undecided.watch().is_some() || !undecided.list().is_empty();
+            Ok((offers.answer(store, &request, &runners)?, is_unsure))
+        };
+        let (mut answer, is_unsure) = self.context.on_store(answer).await??;
+        let is_unsure = is_unsure || self.adopting.try_lock().is_err();
+        // Under `serve`, nobody would finish the check.
+        let is_supervised = self.runners.has_application() || !self.runners.is_complete();
+        if is_unsure && is_supervised && answer.standing() == Standing::RanLast {
+            answer.question = self.question.lock().clone();
+            answer.is_checking = answer.question.is_none();
+        }
+        Ok(answer)
     }
 }

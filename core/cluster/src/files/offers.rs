@@ -50,6 +50,9 @@ impl Offers {
         let offer = |name: String| {
             let path = asked.paths(&name).database;
             let hash = request.hashed.binary_search(&name).ok().map(|_| self.hash(&name, &path));
+            if hash.is_some() {
+                store.undecided().note_compared(&name);
+            }
             OfferedFile { name, hash }
         };
         let files = store.watcher().find_new(&asked).into_iter().map(offer).collect();
@@ -68,6 +71,7 @@ impl Offers {
             standing: standing.into(),
             runs_everywhere: instance.is_some_and(|runner| runner.fence.is_none()),
             files,
+            ..CompareFilesResponse::default()
         })
     }
 

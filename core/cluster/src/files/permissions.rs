@@ -68,10 +68,13 @@ impl PermissionSync {
     /// Runs until it is dropped.
     pub(crate) async fn keep_checking(&self) {
         let mut changes = self.context.replica.consensus.system_database().watch_permissions();
+        let mut previous = Duration::ZERO;
         while !self.context.store.places().is_empty() {
             _ = env::timeout(env::coalesced_delay(CHECK_INTERVAL), changes.changed()).await;
             let took = self.check().await.unwrap_or_default();
-            env::sleep(MAX_PAUSE.min(took * CHECK_SHARE)).await;
+            // One slow comparison shows a busy machine, and not that there are many files.
+            env::sleep(MAX_PAUSE.min(took.min(previous) * CHECK_SHARE)).await;
+            previous = took;
         }
     }
 
@@ -108,8 +111,9 @@ impl PermissionSync {
                 let permissions = keeper.compare(&name, is_source, &recorded);
                 changed.extend((!permissions.is_empty()).then_some((name, permissions)));
             }
+            let took = env::since(began);
             keeper.save();
-            (changed, env::since(began))
+            (changed, took)
         };
         let (changed, took) = self.context.on_store(compare).await?;
         let recorded = self.recorded();

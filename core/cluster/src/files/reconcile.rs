@@ -273,7 +273,7 @@ impl Reconciler {
             |runner: &&Supervise| (runner.runner() == Runner::Command, runner.fence.is_some());
         let first = runners.iter().max_by_key(rank).copied().unwrap_or_default();
         let mut circumstances = Circumstances {
-            is_standalone: self.context.replica.has_only_copy()
+            is_standalone: self.context.is_standalone()
                 || InjectedBug::AdoptChangedFile.is_active(),
             runner: first.runner(),
             // A dial-out replica has no fence.
@@ -292,7 +292,7 @@ impl Reconciler {
     }
 }
 
-fn is_bad_file(error: &Error) -> bool {
+pub(super) fn is_bad_file(error: &Error) -> bool {
     matches!(error.code(), ErrorCode::CorruptionPages | ErrorCode::SQLITE_NOTADB)
 }
 

@@ -2,6 +2,7 @@
 //! `replicate`. Each announces itself over a connection, and is gone when that ends.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use quorumlite_base::env;
@@ -17,6 +18,8 @@ pub(crate) struct Runners {
     list: watch::Sender<Vec<Supervise>>,
     /// Is cancelled once the list can be trusted. Until then, a supervisor may have yet to connect.
     complete: CancellationToken,
+    /// An application has asked to start here.
+    is_wanted: AtomicBool,
 }
 
 impl Runners {
@@ -25,7 +28,7 @@ impl Runners {
         if !may_have_supervisor {
             complete.cancel();
         }
-        Arc::new(Runners { list: watch::Sender::default(), complete })
+        Arc::new(Runners { list: watch::Sender::default(), complete, is_wanted: false.into() })
     }
 
     /// The list cannot change while the result lives.
@@ -35,6 +38,16 @@ impl Runners {
 
     pub(super) fn is_empty(&self) -> bool {
         self.all().is_empty()
+    }
+
+    /// Records that an application has asked to start here.
+    pub(super) fn expect_one(&self) {
+        self.is_wanted.store(true, SeqCst);
+    }
+
+    /// Whether an application uses this node, or waits to. That is false under `serve`.
+    pub(super) fn has_application(&self) -> bool {
+        self.is_wanted.load(SeqCst) || !self.is_empty()
     }
 
     /// Whether no supervisor is expected to connect any more.

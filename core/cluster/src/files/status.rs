@@ -10,14 +10,15 @@ const MAX_LISTED: usize = 100;
 impl Files {
     /// See `Status::database_error`.
     pub(crate) fn error(&self) -> Option<String> {
-        let obstacle = self.new_places.obstacle();
+        let obstacle = self.start.obstacle();
         let obstacle = obstacle.filter(|obstacle| obstacle.needs_user);
-        obstacle.map(|obstacle| obstacle.reason).or_else(|| self.refusal())
+        let uncovered = || self.checker.uncovered.lock().clone();
+        obstacle.map(|obstacle| obstacle.reason).or_else(uncovered).or_else(|| self.refusal())
     }
 
     /// See `Status::database_warning`.
     pub(crate) fn warning(&self) -> Option<String> {
-        let obstacle = self.new_places.obstacle();
+        let obstacle = self.start.obstacle();
         let shared_damage =
             self.context.replica.file_faults.findings.borrow().shared_damage.clone();
         let warnings = [

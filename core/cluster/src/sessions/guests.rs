@@ -186,7 +186,8 @@ impl Guest {
             | Call::Load(_)
             | Call::Supervise(_)
             | Call::CompareFiles(_)
-            | Call::AdoptFiles(_) => Err(denied("do that")),
+            | Call::AdoptFiles(_)
+            | Call::RejectFiles(_) => Err(denied("do that")),
         }
     }
 

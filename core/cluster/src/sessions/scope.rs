@@ -32,7 +32,11 @@ impl Scope {
         let renames = |change: &Change| change.renamed_from.is_some();
         match &request.call {
             Some(
-                Call::Load(_) | Call::Supervise(_) | Call::CompareFiles(_) | Call::AdoptFiles(_),
+                Call::Load(_)
+                | Call::Supervise(_)
+                | Call::CompareFiles(_)
+                | Call::AdoptFiles(_)
+                | Call::RejectFiles(_),
             ) if self.database.is_some() => Err(denied("manage the node")),
             Some(call) if changes(call).any(renames) => Err(denied("rename a database")),
             _ => Ok(()),

@@ -152,8 +152,11 @@ impl Session {
             Call::RewindWal(_) => reply.must_pause = self.rewind_wal(node).await?,
             Call::Close(_) => self.close(node).await,
             Call::Supervise(request) => files.checker.supervise(request, &mut self.runner).await?,
-            Call::CompareFiles(_) => reply.waits_for = files.new_places.compare_files().await?,
-            Call::AdoptFiles(_) => reply.adopted = files.new_places.adopt_all().await?,
+            Call::CompareFiles(request) => {
+                reply.waits_for = files.start.check(request.needs_majority).await?;
+            }
+            Call::AdoptFiles(_) => reply.adopted = files.start.adopt_files().await?,
+            Call::RejectFiles(_) => reply.rejected = files.start.reject_files().await?,
             Call::Load(load) => {
                 node.replica.check_majority(deadline)?;
                 reply.index = files.adopter.load(load, deadline).await?;

@@ -45,7 +45,8 @@ impl Places {
     /// Unlike [`Places::name_of`], this looks for new links.
     ///
     /// # Errors
-    /// Disk errors. The file may then be replicated, and must not be opened as a plain one.
+    /// Disk errors, and `Config` (`CONFIG_DATABASES`) if the user has named the file through a link
+    /// that was switched since. It must not be opened as a plain one then.
     pub fn discover(&self, opened: &Path, real: &Path) -> Result<Option<String>> {
         if self.is_empty() || real.starts_with(&self.dir) {
             return Ok(self.direct_name_of(real));
@@ -57,7 +58,11 @@ impl Places {
         for link in links_in(&absolute(opened.to_owned())) {
             self.follow_link(&link)?;
         }
-        self.recorded_name_of(real)
+        let name = self.recorded_name_of(real)?;
+        if name.is_none() {
+            self.check_not_meant(real)?;
+        }
+        Ok(name)
     }
 
     /// Returns the target of `link` if that is a link which gives names to databases, and makes it
@@ -286,7 +291,7 @@ fn owners_may_write(path: &Path, target: &Path) -> bool {
 }
 
 /// The links that resolving the absolute `path` passes, in order, each in its resolved folder.
-fn links_in(path: &Path) -> Vec<PathBuf> {
+pub(super) fn links_in(path: &Path) -> Vec<PathBuf> {
     fn collect(path: &Path, links: &mut Vec<PathBuf>) {
         let Some(parent) = path.parent() else { return };
         collect(parent, links);

@@ -15,6 +15,8 @@ use quorumlite_base::sync::Mutex;
 use super::FILES_TARGET;
 use super::catalog::Catalog;
 use super::disk::{holds_data, stamp_at, stored_stamp};
+use super::errors::changed_again;
+use super::undecided::{UndecidedFile, UndecidedFiles};
 use super::undo::{Copies, unix_time};
 use crate::checksum_file::{ChecksumFile, Stamp};
 use crate::file::{File, at};
@@ -31,6 +33,7 @@ pub struct KeptFiles {
     places: Arc<Places>,
     catalog: Arc<Catalog>,
     copies: Arc<Copies>,
+    undecided: Arc<UndecidedFiles>,
     /// The name of the database, by the path of the file that was set aside.
     files: Mutex<BTreeMap<PathBuf, String>>,
     /// See [`KeptFiles::note_duplicate`].
@@ -49,11 +52,13 @@ impl KeptFiles {
         places: &Arc<Places>,
         catalog: &Arc<Catalog>,
         copies: &Arc<Copies>,
+        undecided: &Arc<UndecidedFiles>,
     ) -> KeptFiles {
         KeptFiles {
             places: places.clone(),
             catalog: catalog.clone(),
             copies: copies.clone(),
+            undecided: undecided.clone(),
             files: Mutex::default(),
             duplicates: Mutex::default(),
         }
@@ -130,7 +135,7 @@ impl KeptFiles {
             self.copies.retire(&paths, &[""])?;
         } else {
             let same = if journals.is_empty() { self.find_same(name, &paths) } else { None };
-            let kept = same.unwrap_or_else(|| new_kept_path(&paths));
+            let kept = same.map_or_else(|| self.reserve_path(name, &paths), Ok)?;
             for suffix in journals.into_iter().chain([""]) {
                 let from = paths.beside(suffix);
                 system::rename(&from, with_suffix(&kept, suffix)).map_err(at(&from))?;
@@ -141,16 +146,23 @@ impl KeptFiles {
         remove_checksums(&paths)
     }
 
-    /// As [`KeptFiles::set_aside`], for the files with `suffixes`, which also stay where they are.
-    pub(super) fn copy_aside(&self, name: &str, suffixes: &[&str]) -> Result<()> {
+    /// As [`KeptFiles::set_aside`], but the database file also stays where it is.
+    pub(super) fn copy_aside(&self, name: &str) -> Result<()> {
         let paths = self.places.paths(name);
-        if suffixes == [""]
-            && let Some(same) = self.find_same(name, &paths)
-        {
+        if let Some(same) = self.find_same(name, &paths) {
             self.report(name, same);
             return Ok(());
         }
-        let kept = new_kept_path(&paths);
+        self.copy(name, &[""], self.reserve_path(name, &paths)?)
+    }
+
+    /// Keeps a copy of a file that is being adopted, with the WAL that it is about to lose.
+    pub(super) fn copy_with_wal(&self, name: &str) -> Result<()> {
+        self.copy(name, &["-wal", ""], new_kept_path(&self.places.paths(name)))
+    }
+
+    fn copy(&self, name: &str, suffixes: &[&str], kept: PathBuf) -> Result<()> {
+        let paths = self.places.paths(name);
         for suffix in suffixes {
             let source = File::open_existing(&paths.beside(suffix), false)?;
             source.copy_to(&with_suffix(&kept, suffix))?;
@@ -158,6 +170,39 @@ impl KeptFiles {
         paths.sync_folders()?;
         self.report(name, kept);
         Ok(())
+    }
+
+    /// A path for the file of `name`, which is about to give way to the cluster's version.
+    fn reserve_path(&self, name: &str, paths: &Paths) -> Result<PathBuf> {
+        let kept = new_kept_path(paths);
+        self.undecided.note_kept(name, &kept)?;
+        Ok(kept)
+    }
+
+    /// Returns `file` to the path of its database, which the cluster does not have. Any other file
+    /// there is set aside.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn put_back(&self, file: &UndecidedFile) -> Result<()> {
+        let paths = self.places.paths(&file.name);
+        let database = self.catalog.database(&file.name);
+        let _locked = database.file.lock();
+        if database.state().exists() {
+            return Err(changed_again());
+        }
+        self.set_aside(&file.name)?;
+        // The journals are copied, so that the kept file is complete until it has moved.
+        for suffix in journals_with_data(&file.path) {
+            let journal = File::open_existing(&with_suffix(&file.path, suffix), false)?;
+            journal.copy_to(&paths.beside(suffix))?;
+        }
+        system::rename(&file.path, &paths.database).map_err(at(&file.path))?;
+        paths.sync_folders()?;
+        for suffix in journals_with_data(&file.path) {
+            remove(&with_suffix(&file.path, suffix))?;
+        }
+        self.undecided.decide(|other| other == file)
     }
 
     /// A kept file with the bytes of that at `paths`. A deployment that brings the same file every

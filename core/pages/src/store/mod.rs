@@ -15,7 +15,7 @@
 //! | [`Transfers`] | Copies a database from another store |
 //! | [`Wals`] | Checkpoints, and keeps the WALs small |
 //! | [`Replicas`] | Opens the files, applies the log to them, and syncs them |
-//! | [`Undo`], [`KeptFiles`], [`WrittenFiles`] | Remember files that are not replicas |
+//! | [`Undo`], [`KeptFiles`], [`UndecidedFiles`], [`WrittenFiles`] | Remember files that are not replicas |
 //! | [`PermissionKeeper`] | Gives the files their modes and owners |
 //! | `SyncedIndex` | Knows how far the log may be purged |
 //! | `Catalog`, `Entries`, `Status` | What the log says, and whether the store still works |
@@ -49,11 +49,12 @@ mod served;
 mod status;
 mod synced_index;
 mod transfers;
+mod undecided;
 mod undo;
 mod wals;
 mod written_files;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -77,6 +78,7 @@ use self::status::Status;
 use self::synced_index::SyncedIndex;
 pub use self::synced_index::stored_synced_index;
 pub use self::transfers::Transfers;
+pub use self::undecided::{UndecidedFile, UndecidedFiles, Watch, WorkingCopy};
 use self::undo::Copies;
 pub use self::undo::{Undo, copies_folder};
 pub use self::wals::{LARGE_WAL_BYTES, MAX_WRITER_PAUSE, MIN_REWIND_BYTES, Wals};
@@ -110,6 +112,7 @@ pub struct Store {
     served: Arc<ServedSnapshots>,
     undo: Arc<Undo>,
     kept: Arc<KeptFiles>,
+    undecided: Arc<UndecidedFiles>,
     written: Arc<WrittenFiles>,
     replicas: Arc<Replicas>,
     wals: Wals,
@@ -159,7 +162,8 @@ impl Store {
         let served = Arc::new(ServedSnapshots::default());
         let copies = Arc::new(Copies::open(places.dir()));
         let undo = Arc::new(Undo::open(&places, &status, &catalog, &copies)?);
-        let kept = Arc::new(KeptFiles::new(&places, &catalog, &copies));
+        let undecided = Arc::new(UndecidedFiles::open(&places)?);
+        let kept = Arc::new(KeptFiles::new(&places, &catalog, &copies, &undecided));
         let written = Arc::new(WrittenFiles::new(&places));
         let replicas =
             Arc::new(Replicas::new(&places, &status, &catalog, &entries, &undo, &kept, &written));
@@ -178,6 +182,7 @@ impl Store {
             served,
             undo,
             kept,
+            undecided,
             written,
             replicas,
         })
@@ -332,6 +337,23 @@ impl Store {
         self.replicas.snapshot(name)
     }
 
+    /// Those of `checksums` that no database has had, as far as the log still tells.
+    pub fn unknown_states(&self, mut checksums: BTreeSet<u64>) -> BTreeSet<u64> {
+        for (_, state) in self.catalog.states() {
+            checksums.remove(&state.checksum);
+        }
+        for index in (1..=self.catalog.applied()).rev() {
+            if checksums.is_empty() {
+                break;
+            }
+            let Ok(changes) = self.entries.read(index) else { break };
+            for change in changes {
+                checksums.remove(&change.base_checksum);
+            }
+        }
+        checksums
+    }
+
     /// See [`Replicas::problems`].
     pub fn problems(&self) -> Vec<(String, Error)> {
         self.replicas.problems()
@@ -449,6 +471,11 @@ impl Store {
     /// The files that were set aside.
     pub fn kept(&self) -> &KeptFiles {
         &self.kept
+    }
+
+    /// Those of them that wait for the user's decision.
+    pub fn undecided(&self) -> &UndecidedFiles {
+        &self.undecided
     }
 
     /// The files that the application writes outside the places.

@@ -111,6 +111,8 @@ impl PermissionKeeper {
         let Some(file) = entries.first().map(|entry| entry.found) else { return Vec::new() };
         // Another program's file is neither a source nor ours to change.
         let is_own = || stored_stamp(&paths).is_some_and(|stamp| stamp.inode() == file.identity.1);
+        // This is read first, because the log may get the file and its folders at any moment.
+        let has_file_record = recorded(name).is_some();
         let mut changed = Vec::new();
         for entry in entries {
             let wanted = recorded(&entry.key);
@@ -126,7 +128,7 @@ impl PermissionKeeper {
                 Some(Agreement::Unpublished) if wanted.is_none() => true,
                 Some(Agreement::Changed) => is_source,
                 // The folder's other database was dropped while this one was being created.
-                _ if wanted.is_none() && recorded(name).is_some() => is_source,
+                _ if wanted.is_none() && has_file_record => is_source,
                 Some(_) => is_source && !is_unchanged,
                 // The application's machine may have been stopped during the change.
                 None if wanted.is_some() => {

@@ -85,7 +85,7 @@ impl Adoption {
         let is_overwritten = change.is_some_and(|change| !change.has_other_file(&paths.database));
         if is_overwritten && has_own_wal(&paths) {
             // If only a part of the file is new, the rest still needs the commits in the WAL.
-            self.kept.copy_aside(name, &["-wal", ""])?;
+            self.kept.copy_with_wal(name)?;
         }
         if self.catalog.state(name).exists() {
             self.kept.retire_own_wal(&paths)?;

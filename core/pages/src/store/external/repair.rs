@@ -140,7 +140,7 @@ impl Repair {
         let backlog = self.entries.search(name, state, writer.checksum());
         if backlog.continues_file {
             if change.is_some() && !writer.has_checkpointed_content()? {
-                self.kept.copy_aside(name, &[""])?;
+                self.kept.copy_aside(name)?;
             }
             self.entries.write(writer, &backlog.commits, state)?;
         } else if change.is_none() && has_lost_wal(paths, writer) && !backlog.commits.is_empty() {

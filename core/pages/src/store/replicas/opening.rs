@@ -81,7 +81,7 @@ impl Replicas {
             && !change.was_observed
             && !origin.is_some_and(|origin| origin.is_from_this_boot());
         if !may_be_torn && wal_covers_foreign_file(&paths)? {
-            self.kept.copy_aside(name, &[""])?;
+            self.kept.copy_aside(name)?;
         }
         Ok(true)
     }
