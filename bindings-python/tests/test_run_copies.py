@@ -1,11 +1,13 @@
 """An application that copies its idle database gets what it would get with plain SQLite."""
 
 import os
+import sqlite3
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+import quorumlite
 from conftest import HANG
 from deployments import PRELUDE, Deployment, Member, rows_in
 
@@ -74,15 +76,19 @@ def test_with_a_wal_the_file_is_complete_when_sqlites_is(single: Member, ending:
     assert copied(single) == ROWS
 
 
-def test_a_program_that_calls_replicate_can_copy_its_file(tmp_path: Path) -> None:
+@pytest.mark.skipif(not hasattr(sqlite3.Connection, "load_extension"), reason="needs extensions")
+def test_a_driver_that_loads_the_extension_can_copy_its_file(tmp_path: Path) -> None:
     program = f"""
 import quorumlite, shutil, sqlite3
 {PRELUDE}
-with quorumlite.replicate("data/app.db"):
-    db = sqlite3.connect("data/app.db", isolation_level=None)
-    {INSERT}
-    {COPY}
+loader = sqlite3.connect(":memory:")
+loader.enable_load_extension(True)
+loader.load_extension(quorumlite.__path__[0] + "/extension/quorumlite")
+db = sqlite3.connect("node/main.db", isolation_level=None)
+{INSERT}
+shutil.copy("node/main.db", "copy.db")
 """
-    (tmp_path / "data").mkdir()
-    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=HANG)
+    with quorumlite.open(tmp_path / "node") as node:
+        subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=HANG)
+        assert len(node.query("SELECT v FROM t")) == len(ROWS)
     assert rows_in(tmp_path / "copy.db") == ROWS

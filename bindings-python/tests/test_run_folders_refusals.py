@@ -135,7 +135,9 @@ def test_the_strays_of_a_standby_stop_nothing(deployment: Deployment) -> None:
     uploads = standby.folder / "uploads"
     (uploads / "large").write_bytes(bytes(1001))
     (uploads / "link").symlink_to("../storage")
-    (uploads / "private").mkdir(0)
+    (standby.folder / "private/inner").mkdir(parents=True)
+    (standby.folder / "private").chmod(0o300)
+    (standby.folder / "private").rename(uploads / "private")
     with open(os.open(uploads / "unreadable", os.O_CREAT | os.O_WRONLY, 0o200), "w") as file:
         file.write("text")
     active.write([1])
