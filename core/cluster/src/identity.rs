@@ -383,7 +383,9 @@ impl Local for Identity {
     }
 
     fn check_may_dial(&self, address: &str) -> Result<()> {
-        if !self.home.read().avoided.contains(address) {
+        // A name may be pinned to one of its machines.
+        let name = address.split('@').next().unwrap_or(address);
+        if !self.home.read().avoided.contains(name) {
             return Ok(());
         }
         let message = format!(
