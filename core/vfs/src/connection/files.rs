@@ -8,6 +8,7 @@ use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Access, Empty, Open, Opened};
+use quorumlite_pages::store::MIN_REWIND_BYTES;
 use quorumlite_pages::{DATABASE_DESCRIPTORS, Reader, SharedMemory, file_stamp, names};
 
 use super::idle::IdleState;
@@ -182,6 +183,8 @@ impl Connection {
         let has_committed = self.version != self.snapshot.state.version;
         if has_committed && self.snapshot.renew(self.version).unwrap_or(false) {
             self.write_through();
+            // Its next write cannot tell from the renewed snapshot that it holds the WAL itself.
+            self.rewind_with_snapshot(MIN_REWIND_BYTES);
         }
     }
 

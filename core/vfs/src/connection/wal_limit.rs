@@ -37,7 +37,11 @@ impl Connection {
     /// For a transaction that must keep what it has read, and has yet to ask for the write lock.
     pub(super) fn pause_with_snapshot(&mut self) {
         let has_committed = self.version != self.snapshot.state.version;
-        let limit = if has_committed { MIN_REWIND_BYTES } else { LARGE_WAL_BYTES };
+        self.rewind_with_snapshot(if has_committed { MIN_REWIND_BYTES } else { LARGE_WAL_BYTES });
+    }
+
+    /// Has the WAL rewound if it has `limit` bytes, and keeps the snapshot.
+    pub(super) fn rewind_with_snapshot(&mut self, limit: u64) {
         if self.snapshot.has_unsettled() || !self.is_rewind_due(limit) {
             return;
         }
