@@ -102,8 +102,12 @@ impl Relocation {
         if has_moved && avoids_any {
             tracing::warn!(
                 "this node is in a new place, and join and peers name none of the addresses that \
-                 it has stored for its cluster. It may be a copy, so it does not dial those"
+                 it has stored for its cluster. It may be a copy, so it does not dial those. To make a \
+                 copy a cluster of its own, run `quorumlite recover {}`",
+                found.dir.display()
             );
+        } else if found.must_rejoin {
+            tracing::warn!("{}, and waits for a majority without it", found.copied().message());
         }
         if !found.must_rejoin && (is_copy || found.is_isolated) {
             identity.save_home().await;
