@@ -20,6 +20,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use crate::build::check_compatible;
 use crate::connection::{FrameReader, Reader, Writer, split};
+use crate::same_user::{check_caller, check_listener};
 use crate::tls::{is_not_tls, mismatch, wrong_secret};
 use crate::traffic::Stream;
 use crate::wire::{
@@ -66,13 +67,16 @@ pub(super) async fn connect(address: &str, local: &dyn Local) -> Result<socket::
 
 /// The second part of [`dial`], which performs the handshake.
 pub(super) async fn initiate(
-    tcp: socket::Stream,
+    mut tcp: socket::Stream,
     address: &str,
     expect: Option<&str>,
     tls: Option<&Tls>,
     local: &dyn Local,
     lane: Lane,
 ) -> Result<Established, Error> {
+    if tls.is_none() && !local.is_insecure() {
+        check_listener(&mut tcp, address).await.map_err(|e| unreachable(address, &e))??;
+    }
     let device = tls.and_then(Tls::device);
     let stream: Box<dyn Stream> = match tls {
         None => Box::new(tcp),
@@ -235,6 +239,10 @@ pub(super) async fn accept(
     handler: &dyn Handler,
     permits: &Arc<Semaphore>,
 ) -> Result<(Established, OwnedSemaphorePermit), Rejected> {
+    let same_user = match &opened {
+        Opened::Plain(tcp) if !local.is_insecure() => check_caller(tcp)?,
+        _ => Ok(()),
+    };
     let mut is_device = false;
     let stream: Box<dyn Stream> = match opened {
         Opened::Plain(tcp) => Box::new(tcp),
@@ -268,7 +276,7 @@ pub(super) async fn accept(
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it sent no valid handshake").into());
     };
     let authenticate = || handler.authenticate(&hello.credential.clone().unwrap_or_default());
-    let device = is_device.then(authenticate).transpose();
+    let device = same_user.and_then(|()| is_device.then(authenticate).transpose());
     let mut answer = match &device {
         Ok(None) => reply(local),
         Ok(Some(_)) => HelloReply {

@@ -28,6 +28,7 @@ pub mod local_network;
 mod machines;
 mod outgoing;
 mod preauth;
+mod same_user;
 mod secret;
 mod security;
 mod server;
