@@ -3,6 +3,7 @@
 //! report later.
 
 use quorumlite_archive::{Archive, Backups};
+use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 
@@ -29,14 +30,15 @@ impl BackupService {
         // The other members look for the probe as soon as this one has joined.
         let publish = async {
             let is_reachable = self.replica.server.is_none()
-                || promptly(sharing::publish_probe(self, archive)).await.is_some();
+                || promptly(boxed(sharing::publish_probe(self, archive))).await.is_some();
             Ok(is_reachable)
         };
         let (is_reachable, ()) = tokio::try_join!(publish, enter)?;
         if !is_reachable {
             return Ok(());
         }
-        tokio::try_join!(self.check_key(archive, options), self.check_sharing(archive)).map(drop)
+        let key = boxed(self.check_key(archive, options));
+        tokio::try_join!(key, boxed(self.check_sharing(archive))).map(drop)
     }
 
     async fn check_key(&self, archive: &Archive, options: &Backups) -> Result<()> {

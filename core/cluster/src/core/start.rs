@@ -120,7 +120,10 @@ impl ClusterCore {
         let node = Starting::new(config, services, tls, &events, restored);
         dispatcher.connect(Arc::downgrade(&node.core.services));
 
-        if let Err(error) = node.enter_cluster(&entry_options, deadline, abandoned).await {
+        let enter = Box::pin(node.enter_cluster(&entry_options, deadline, abandoned));
+        let is_takeover = config.takeover.is_some();
+        let checked = node.core.backups.check_after(enter, archive.as_ref(), is_takeover);
+        if let Err(error) = checked.await {
             node.core.shutdown().await;
             return Err(relocation.explain(error));
         }
