@@ -279,6 +279,7 @@ impl Starting {
                 // Catching up may need pages from another member.
                 self.repair.start(tracker, stop);
                 core.services.source.clone().start(tracker, stop);
+                core.databases.prepare_for_joins(tracker, stop);
                 core.bootstrap.enter_cluster(config, deadline).await
             }
         };
