@@ -363,6 +363,15 @@ def test_the_user_can_write_to_a_folder_that_root_has_created_for_its_files(site
     assert owner(site.data / "media") == USER
 
 
+def test_the_syncs_of_a_user_wait_for_its_files(site: Site) -> None:
+    site.flags += ["--files", "data", "--max-file-bytes=10"]
+    become(site.start())
+    site.run("file = open('data/upload', 'wb', buffering=0); file.write(bytes(10)); os.fsync(file)")
+    with pytest.raises(RemoteError, match="Input/output error"):
+        site.run("file.write(bytes(1)); os.fsync(file)")
+    assert "the log of `run` says why" in site.errors()
+
+
 def test_a_job_of_the_user_is_told_to_start_as_root(site: Site) -> None:
     become(site.start())
     site.sql(CREATE)
