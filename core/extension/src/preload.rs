@@ -19,11 +19,10 @@ static CONSTRUCTOR: extern "C" fn() = start;
 /// This runs in every process of the application, and most of those use no database. So it reports
 /// no failure: `quorumlite run` does, if the process then writes.
 extern "C" fn start() {
+    crate::syncs::prepare();
     if std::env::var_os(quorumlite_vfs::DIRECTORY_VARIABLE).is_none() {
         return;
     }
-    // The program may clear its environment before its first sync.
-    quorumlite_vfs::ReplicatedFolders::of_process();
     // The empty path stands for the program and the libraries that it has loaded. If they include
     // no SQLite, this loads the system's, which a plugin that is loaded later then gets too. A
     // program with a search path of its own is left alone, because it may expect a newer one.

@@ -17,14 +17,48 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use quorumlite_vfs::ReplicatedFolders;
 
-/// Calls the definition of a function that this library hides.
+/// The definition of a function that this library hides.
+struct Hidden {
+    name: &'static CStr,
+    known: AtomicPtr<c_void>,
+}
+
+static FSYNC: Hidden = Hidden::new(c"fsync");
+static FDATASYNC: Hidden = Hidden::new(c"fdatasync");
+static SYNCFS: Hidden = Hidden::new(c"syncfs");
+static SYNC: Hidden = Hidden::new(c"sync");
+static MSYNC: Hidden = Hidden::new(c"msync");
+
+impl Hidden {
+    const fn new(name: &'static CStr) -> Hidden {
+        Hidden { name, known: AtomicPtr::new(null_mut()) }
+    }
+
+    /// It may be null. Another library's constructor can ask before [`prepare`].
+    fn address(&self) -> *mut c_void {
+        if self.known.load(Relaxed).is_null() {
+            // SAFETY: the name is a C string.
+            self.known.store(unsafe { libc::dlsym(libc::RTLD_NEXT, self.name.as_ptr()) }, Relaxed);
+        }
+        self.known.load(Relaxed)
+    }
+}
+
+/// Does now what a signal handler may not do, and reads the environment before the program clears it.
+pub(crate) fn prepare() {
+    for function in [&FSYNC, &FDATASYNC, &SYNCFS, &SYNC, &MSYNC] {
+        function.address();
+    }
+    ReplicatedFolders::of_process();
+}
+
+/// Calls a [`Hidden`] function.
 macro_rules! next {
-    ($name:literal, fn($($argument:ident: $type:ty),*) -> $result:ty, $missing:expr) => {{
-        static ADDRESS: AtomicPtr<c_void> = AtomicPtr::new(null_mut());
+    ($hidden:ident, fn($($argument:ident: $type:ty),*) -> $result:ty, $missing:expr) => {{
         type Function = unsafe extern "C-unwind" fn($($type),*) -> $result;
         // SAFETY: that is the type of the C library's function, and the arguments are the caller's.
         unsafe {
-            let next = std::mem::transmute::<*mut c_void, Option<Function>>(find($name, &ADDRESS));
+            let next = std::mem::transmute::<*mut c_void, Option<Function>>($hidden.address());
             next.map_or_else(|| $missing, |next| next($($argument),*))
         }
     }};
@@ -33,25 +67,25 @@ macro_rules! next {
 #[unsafe(no_mangle)]
 extern "C-unwind" fn fsync(file: c_int) -> c_int {
     let is_safe = replicate_file(file);
-    fail_unless(is_safe, next!(c"fsync", fn(file: c_int) -> c_int, fail(libc::ENOSYS)))
+    fail_unless(is_safe, next!(FSYNC, fn(file: c_int) -> c_int, fail(libc::ENOSYS)))
 }
 
 #[unsafe(no_mangle)]
 extern "C-unwind" fn fdatasync(file: c_int) -> c_int {
     let is_safe = replicate_file(file);
-    fail_unless(is_safe, next!(c"fdatasync", fn(file: c_int) -> c_int, fail(libc::ENOSYS)))
+    fail_unless(is_safe, next!(FDATASYNC, fn(file: c_int) -> c_int, fail(libc::ENOSYS)))
 }
 
 #[unsafe(no_mangle)]
 extern "C-unwind" fn syncfs(file: c_int) -> c_int {
     let is_safe = replicate_all();
-    fail_unless(is_safe, next!(c"syncfs", fn(file: c_int) -> c_int, fail(libc::ENOSYS)))
+    fail_unless(is_safe, next!(SYNCFS, fn(file: c_int) -> c_int, fail(libc::ENOSYS)))
 }
 
 #[unsafe(no_mangle)]
 extern "C-unwind" fn sync() {
     replicate_all();
-    next!(c"sync", fn() -> (), ());
+    next!(SYNC, fn() -> (), ());
 }
 
 /// # Safety
@@ -60,11 +94,8 @@ extern "C-unwind" fn sync() {
 unsafe extern "C-unwind" fn msync(start: *mut c_void, len: usize, flags: c_int) -> c_int {
     let addresses = start.addr()..start.addr().saturating_add(len);
     let is_safe = flags & libc::MS_SYNC == 0 || replicate_mapped(addresses);
-    let synced = next!(
-        c"msync",
-        fn(start: *mut c_void, len: usize, flags: c_int) -> c_int,
-        fail(libc::ENOSYS)
-    );
+    let synced =
+        next!(MSYNC, fn(start: *mut c_void, len: usize, flags: c_int) -> c_int, fail(libc::ENOSYS));
     fail_unless(is_safe, synced)
 }
 
@@ -111,15 +142,6 @@ fn shared_mapping(line: &[u8]) -> Option<(Range<usize>, &Path)> {
     let addresses = address()?..address()?;
     let is_shared = fields.any(|field| field.ends_with('s'));
     is_shared.then(|| (addresses, Path::new(OsStr::from_bytes(path))))
-}
-
-/// The address of the next definition of `name`, which is kept in `known`. It may be null.
-fn find(name: &CStr, known: &AtomicPtr<c_void>) -> *mut c_void {
-    if known.load(Relaxed).is_null() {
-        // SAFETY: the name is a C string.
-        known.store(unsafe { libc::dlsym(libc::RTLD_NEXT, name.as_ptr()) }, Relaxed);
-    }
-    known.load(Relaxed)
 }
 
 fn fail_unless(is_safe: bool, result: c_int) -> c_int {
