@@ -102,7 +102,8 @@ impl fmt::Display for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Options { timeout, consistency, fence } = self;
         let fence = fence.map_or("-".to_owned(), |fence| fence.to_string());
-        write!(f, "{} {} {fence}", timeout.as_millis(), consistency.as_str())
+        // The third field is unused. A library of 0.4 under `run` would otherwise miss its fence.
+        write!(f, "{} {} false {fence}", timeout.as_millis(), consistency.as_str())
     }
 }
 
@@ -110,7 +111,7 @@ impl FromStr for Options {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Options, ()> {
-        let [timeout, consistency, fence] = text.split(' ').collect::<Vec<_>>()[..] else {
+        let [timeout, consistency, _, fence] = text.split(' ').collect::<Vec<_>>()[..] else {
             return Err(());
         };
         Ok(Options {
