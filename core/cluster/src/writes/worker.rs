@@ -255,7 +255,11 @@ impl<'a> Worker<'a> {
                 self.replica.consensus.store().applied()
             }
             // A write from an outbox waits for the feed's consumer, however long that takes.
-            Err(error) if error.code() == ErrorCode::BusyFeedFull && has_outbox_write => {
+            Err(error)
+                if error.code() == ErrorCode::BusyFeedFull
+                    && error.retryable()
+                    && has_outbox_write =>
+            {
                 return Err(Ending::Blames(error));
             }
             committed => committed.map_err(ending_of)?,
