@@ -2,24 +2,17 @@
 //! from a SQL text or from a function.
 //!
 //! Its PRAGMAs take effect, although it is one transaction on a shared connection. And DROP TABLE
-//! runs no `ON DELETE` action, because it may be a step of a rebuild. If it is not, the children are
-//! left without a parent, and the check at the migration's end refuses that.
+//! runs no `ON DELETE` action, because it may be a step of a rebuild. If it is not, and the children
+//! are left, the check at the migration's end refuses that.
 
 use quorumlite_base::error::Result;
 use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::{Limits, after_blanks, dropped_table, setting_of, split_first};
+use quorumlite_sqlite::{
+    Limits, after_blanks, dropped_table, refilled_table, setting_of, split_first,
+};
 
-use super::state::State;
-
-/// What a migration has done without foreign keys.
-#[derive(Default)]
-pub(crate) struct Unchecked {
-    /// They have been turned off.
-    pub(crate) were_keys_off: bool,
-    /// The tables with children that it has dropped while they were on.
-    pub(crate) dropped_parents: Vec<String>,
-}
+use super::state::{State, Unchecked};
 
 impl State {
     /// Makes the open transaction's next statements those of a migration that starts with
@@ -55,10 +48,19 @@ impl State {
         if let Some(table) = dropped_table(&statement.sql)
             && !are_keys_off(settings)
             && self.connection()?.has_children(&table, limits)?
+        {
+            let children = self.connection()?.dependent_children(&table, limits)?;
+            if let Some(migration) = self.migration() {
+                let actions = children.into_iter().map(|child| (table.clone(), child));
+                migration.skipped_actions.extend(actions);
+                migration.dropped_parents.push(table);
+            }
+            statement.settings = statement.settings.with(ConnectionSetting::ForeignKeys, false);
+        }
+        if let Some(table) = refilled_table(&statement.sql)
             && let Some(migration) = self.migration()
         {
-            migration.dropped_parents.push(table);
-            statement.settings = statement.settings.with(ConnectionSetting::ForeignKeys, false);
+            migration.skipped_actions.retain(|(parent, _)| !parent.eq_ignore_ascii_case(&table));
         }
         Ok(Some(statement))
     }

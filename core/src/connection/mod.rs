@@ -29,9 +29,9 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::{Limits, Permit};
 
 pub(crate) use self::admission::Intent;
-pub(crate) use self::migrating::Unchecked;
 pub use self::options::{TransactionMode, TransactionOptions};
 pub use self::result::TransactionResult;
+pub(crate) use self::state::Unchecked;
 pub(crate) use self::state::{Purpose, State, Status};
 pub(crate) use self::stream::{STREAM_IDLE, query_stream};
 use crate::backend::Backend;

@@ -10,7 +10,6 @@ use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_sqlite::{Connection, DescriptorPermit, Limits, Pooled, Scope, Turn};
 use quorumlite_system::Key;
 
-use super::migrating::Unchecked;
 use super::options::{TransactionMode, TransactionOptions};
 use super::record::Record;
 use super::result::TransactionResult;
@@ -81,6 +80,17 @@ pub(crate) struct Open {
     pub(super) cancel: Cancel,
     /// Stops the task that enforces its timeouts.
     pub(super) watched: Option<CancelOnDrop>,
+}
+
+/// What a migration has done without foreign keys.
+#[derive(Default)]
+pub(crate) struct Unchecked {
+    /// They have been turned off.
+    pub(crate) were_keys_off: bool,
+    /// The tables with children that it has dropped while they were on.
+    pub(crate) dropped_parents: Vec<String>,
+    /// Each of those that has not got its rows back, with each child whose `ON DELETE` was skipped.
+    pub(crate) skipped_actions: Vec<(String, String)>,
 }
 
 /// What a caller can ask without waiting for the connection.

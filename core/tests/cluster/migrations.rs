@@ -15,6 +15,11 @@ const REBUILD: [&str; 4] = [
     "DROP TABLE parent",
     "ALTER TABLE new RENAME TO parent",
 ];
+const THROUGH_A_COPY: &str = "CREATE TABLE copy AS SELECT * FROM parent; DROP TABLE parent;
+    CREATE TABLE parent(id INTEGER PRIMARY KEY); INSERT INTO parent SELECT * FROM copy";
+/// The children's keys follow the rename.
+const RENAME_FIRST: &str = "ALTER TABLE parent RENAME TO old;
+    CREATE TABLE parent(id INTEGER PRIMARY KEY); INSERT INTO parent SELECT * FROM old; DROP TABLE old";
 
 async fn standalone() -> Node {
     Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.expect("it opens")
@@ -206,9 +211,7 @@ async fn a_rebuild_keeps_the_children_with_or_without_the_pragma() {
         rebuild.replace("DROP TABLE parent", "/* old */ drop table if exists main.\"PARENT\""),
         format!("PRAGMA defer_foreign_keys=ON; {rebuild}"),
         format!("PRAGMA foreign_keys=OFF; {rebuild}; PRAGMA foreign_keys=ON; {rebuild}"),
-        "CREATE TABLE copy AS SELECT * FROM parent; DROP TABLE parent;
-         CREATE TABLE parent(id INTEGER PRIMARY KEY); INSERT INTO parent SELECT * FROM copy"
-            .to_owned(),
+        THROUGH_A_COPY.to_owned(),
     ];
     for action in ["CASCADE", "SET NULL", "RESTRICT"] {
         for migration in texts.iter().flat_map(|text| in_both_forms(text)) {
@@ -227,9 +230,8 @@ async fn a_rebuild_keeps_the_children_with_or_without_the_pragma() {
 async fn a_migration_that_relies_on_a_cascade_gets_it_or_is_refused() {
     let rebuild = REBUILD.join(";");
     let delete = "DELETE FROM parent WHERE id = 2";
-    let rename_first =
-        "ALTER TABLE parent RENAME TO old; CREATE TABLE parent(id INTEGER PRIMARY KEY);
-                        INSERT INTO parent SELECT * FROM old; DROP TABLE old";
+    let reseed = "DROP TABLE parent; CREATE TABLE parent(id INTEGER PRIMARY KEY);
+                  INSERT INTO parent VALUES (1), (2)";
     for (text, expected) in [
         (format!("{delete}; {rebuild}"), Ok(1)),
         (format!("{rebuild}; {delete}"), Ok(1)),
@@ -237,7 +239,10 @@ async fn a_migration_that_relies_on_a_cascade_gets_it_or_is_refused() {
         ("DELETE FROM parent; DROP TABLE parent".to_owned(), Ok(0)),
         ("DROP TABLE parent; DROP TABLE child; CREATE TABLE child(parent)".to_owned(), Ok(0)),
         ("DROP TABLE parent".to_owned(), Err("run DELETE before DROP TABLE")),
-        (rename_first.to_owned(), Err("and then rename the new one")),
+        (RENAME_FIRST.to_owned(), Err("and then rename the new one")),
+        (reseed.to_owned(), Err("was dropped and not rebuilt")),
+        (format!("DELETE FROM parent; {reseed}"), Ok(0)),
+        (format!("PRAGMA foreign_keys=OFF; {reseed}"), Ok(2)),
         (rebuild.replace("FROM parent", "FROM parent WHERE id = 1"), Err("copy all its rows")),
         (format!("PRAGMA foreign_keys=OFF; {delete}; PRAGMA foreign_keys=ON"), Err("are off")),
     ] {
@@ -268,6 +273,8 @@ async fn a_rebuild_outside_a_migration_is_refused_if_it_costs_children() {
         for error in [
             fails(&session, REBUILD[3]).await,
             script(rebuild.clone()).await.expect_err("a script"),
+            script(THROUGH_A_COPY.into()).await.expect_err("through a copy"),
+            script(RENAME_FIRST.into()).await.expect_err("renamed first"),
             node.execute_batch(REBUILD).await.expect_err("a batch"),
             node.transaction(|tx| async move { tx.execute_batch(REBUILD).await.map(drop) })
                 .await

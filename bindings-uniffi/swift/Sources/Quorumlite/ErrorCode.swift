@@ -253,7 +253,8 @@ public enum ErrorCode {
     public static let `forbiddenPragma` = "FORBIDDEN_PRAGMA"
     /// The statement is not allowed in this call. BEGIN, ATTACH and temporary tables need a
     /// session, `load_extension()` needs a driver, and SQL from the network may not use them,
-    /// VACUUM INTO, or a function or virtual table that is not on its allow-list.
+    /// VACUUM INTO, or a function or virtual table that is not on its allow-list. Or it
+    /// rebuilds a table at the cost of child rows.
     public static let `forbiddenStatement` = "FORBIDDEN_STATEMENT"
     /// The program at a member's address belongs to another cluster, or does not support this
     /// node's protocol or request.

@@ -625,9 +625,10 @@ error_codes! {
 
         /// The statement is not allowed in this call. BEGIN, ATTACH and temporary tables need a
         /// session, `load_extension()` needs a driver, and SQL from the network may not use them,
-        /// VACUUM INTO, or a function or virtual table that is not on its allow-list.
+        /// VACUUM INTO, or a function or virtual table that is not on its allow-list. Or it
+        /// rebuilds a table at the cost of child rows.
         ///
-        /// Use `transaction()`, a session or a driver, as the message says. See
+        /// Use `transaction()`, `migrate()`, a session or a driver, as the message says. See
         /// `docs/concepts/sessions.md`.
         ForbiddenStatement = "FORBIDDEN_STATEMENT",
 

@@ -88,7 +88,7 @@ impl Connection {
             && let Some(table) = dropped_table(sql)
             && self.has_children(&table, limits)?
         {
-            self.rebuilds.note_cascade(table);
+            self.rebuilds.note_cascade(table).inspect_err(|_| _ = self.roll_back())?;
         }
         Ok(outcome)
     }

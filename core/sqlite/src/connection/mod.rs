@@ -30,7 +30,7 @@ pub use self::limits::{Limits, MAX_RESULT_BYTES};
 use self::usage::Compiled;
 pub(crate) use self::usage::Memory;
 use crate::error::{convert, too_much_memory};
-use crate::guards::rebuilds::{Rebuilds, has_children};
+use crate::guards::rebuilds::{Rebuilds, dependent_children, has_children};
 use crate::hooks::Hooks;
 use crate::policy::{Origin, Policy, Scope};
 use crate::prepared::Prepared;
@@ -274,6 +274,11 @@ impl Connection {
     /// Whether another table has a foreign key to `table`.
     pub fn has_children(&mut self, table: &str, limits: &Limits) -> Result<bool> {
         self.with_sqlite(limits, |sqlite| has_children(sqlite, table))
+    }
+
+    /// The other tables with rows that an `ON DELETE` action would change if `table` were emptied.
+    pub fn dependent_children(&mut self, table: &str, limits: &Limits) -> Result<Vec<String>> {
+        self.with_sqlite(limits, |sqlite| dependent_children(sqlite, table))
     }
 
     /// Commits with `receipts` even if no page has changed, and returns the log index.

@@ -2,21 +2,27 @@
 //!
 //! With foreign keys on, DROP TABLE runs the `ON DELETE` actions of the table's children
 //! (<https://www.sqlite.org/foreignkeys.html#fk_schemacommands>). That may be wanted, but not if
-//! the transaction then gives the name to another table.
+//! the transaction then puts rows back under that name, or has only moved the table aside.
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use rusqlite::Connection;
 
 use crate::error::convert;
-use crate::sql::{dropped_table, new_table_name};
+use crate::sql::{dropped_table, new_table_name, quote, refilled_table};
 
-/// The tables whose DROP has changed rows of their children, in the open transaction.
+/// What the open transaction has done to tables.
 #[derive(Default)]
-pub(crate) struct Rebuilds(Vec<String>);
+pub(crate) struct Rebuilds {
+    /// Those whose DROP has changed rows of their children.
+    cascaded: Vec<String>,
+    /// The new names of those that it has renamed.
+    renamed: Vec<String>,
+}
 
 impl Rebuilds {
     pub(crate) fn clear(&mut self) {
-        self.0.clear();
+        self.cascaded.clear();
+        self.renamed.clear();
     }
 
     /// Call this before `sql` runs.
@@ -24,37 +30,77 @@ impl Rebuilds {
     /// # Errors
     /// `FORBIDDEN_STATEMENT`, after which the transaction must be rolled back.
     pub(crate) fn check(&mut self, sqlite: &Connection, sql: &str) -> Result<()> {
-        if self.0.is_empty() || sqlite.is_autocommit() {
+        if sqlite.is_autocommit() {
             self.clear();
+            return Ok(());
+        }
+        self.renamed.extend(new_table_name(sql));
+        if self.cascaded.is_empty() {
             return Ok(());
         }
         // An earlier DROP of that name may have been rolled back to a savepoint.
         if let Some(table) = dropped_table(sql) {
-            self.0.retain(|dropped| !dropped.eq_ignore_ascii_case(&table));
+            self.cascaded.retain(|dropped| !dropped.eq_ignore_ascii_case(&table));
         }
-        let Some(table) = new_table_name(sql) else { return Ok(()) };
-        if !self.0.iter().any(|dropped| dropped.eq_ignore_ascii_case(&table)) {
-            return Ok(());
+        match refilled_table(sql) {
+            Some(table) if includes(&self.cascaded, &table) => Err(refusal(&table)),
+            _ => Ok(()),
         }
-        let message = format!(
-            "this rebuilds the table {table}, but dropping it has deleted or changed the rows that \
-             refer to it, so the transaction was rolled back. To keep them, use migrate(), or \
-             begin a script or a session with PRAGMA foreign_keys = OFF. To delete them, run DELETE \
-             before DROP TABLE"
-        );
-        Err(Error::new(ErrorCode::ForbiddenStatement, message))
     }
 
     /// Call this after a DROP of `table` that has changed more rows than the table had.
-    pub(crate) fn note_cascade(&mut self, table: String) {
-        self.0.push(table);
+    ///
+    /// # Errors
+    /// As [`Rebuilds::check`].
+    pub(crate) fn note_cascade(&mut self, table: String) -> Result<()> {
+        if includes(&self.renamed, &table) {
+            return Err(refusal(&table));
+        }
+        self.cascaded.push(table);
+        Ok(())
     }
 }
 
-/// Whether another table has a foreign key to `table`, which need not exist.
+fn includes(tables: &[String], table: &str) -> bool {
+    tables.iter().any(|other| other.eq_ignore_ascii_case(table))
+}
+
+fn refusal(table: &str) -> Error {
+    let message = format!(
+        "this rebuilds a table, but dropping {table} has deleted or changed the rows that refer to \
+         it, so the transaction was rolled back. To keep them, use migrate(), or begin a script or \
+         a session with PRAGMA foreign_keys = OFF. To delete them, run DELETE before DROP TABLE"
+    );
+    Error::new(ErrorCode::ForbiddenStatement, message)
+}
+
+/// The foreign keys of other tables to the table `?1`, which need not exist.
+const KEYS_TO_TABLE: &str = "SELECT child.name, key.\"from\", key.on_delete \
+    FROM sqlite_schema AS child, pragma_foreign_key_list(child.name) AS key \
+    WHERE child.type = 'table' AND child.name <> ?1 COLLATE NOCASE \
+    AND key.\"table\" = ?1 COLLATE NOCASE AND key.seq = 0";
+
+/// Whether another table has a foreign key to `table`.
 pub(crate) fn has_children(sqlite: &Connection, table: &str) -> Result<bool> {
-    let sql = "SELECT 1 FROM sqlite_schema AS child, pragma_foreign_key_list(child.name) AS key \
-               WHERE child.type = 'table' AND child.name <> ?1 COLLATE NOCASE \
-               AND key.\"table\" = ?1 COLLATE NOCASE";
-    sqlite.prepare(sql).and_then(|mut query| query.exists([table])).map_err(convert)
+    sqlite.prepare(KEYS_TO_TABLE).and_then(|mut query| query.exists([table])).map_err(convert)
+}
+
+/// The other tables with rows that an `ON DELETE` action would change if `table` were emptied.
+pub(crate) fn dependent_children(sqlite: &Connection, table: &str) -> Result<Vec<String>> {
+    let find = || -> rusqlite::Result<Vec<String>> {
+        let mut query = sqlite.prepare(KEYS_TO_TABLE)?;
+        let mut keys = query.query([table])?;
+        let mut children = Vec::new();
+        while let Some(key) = keys.next()? {
+            let (child, column, action): (String, String, String) =
+                (key.get(0)?, key.get(1)?, key.get(2)?);
+            let has_action = action != "NO ACTION" && action != "RESTRICT";
+            let sql = format!("SELECT 1 FROM {} WHERE {} NOT NULL", quote(&child), quote(&column));
+            if has_action && sqlite.prepare(&sql)?.exists([])? {
+                children.push(child);
+            }
+        }
+        Ok(children)
+    };
+    find().map_err(convert)
 }

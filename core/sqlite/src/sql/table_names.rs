@@ -1,11 +1,20 @@
-//! The names of the tables that a statement drops or renames.
+//! The names of the tables that a statement drops, renames or fills.
 
-use super::{after_blanks, is_one_of, tokens, unquote};
+use super::{after_blanks, has_keyword, inserted_table, is_one_of, tokens, unquote};
 
 /// The table of a DROP TABLE, without its schema and quotes.
 pub fn dropped_table(sql: &str) -> Option<String> {
     let name = *words_after(sql, "DROP")?.last()?;
     Some(unquote(name).into_owned())
+}
+
+/// The table that gets the rows of another, as in the last step of a rebuild: by a rename, or by
+/// an INSERT that selects them.
+pub fn refilled_table(sql: &str) -> Option<String> {
+    match inserted_table(sql) {
+        Some(table) => has_keyword(sql, "FROM").then(|| table.into_owned()),
+        None => new_table_name(sql),
+    }
 }
 
 /// The name that an ALTER TABLE gives to its table, without quotes.
@@ -15,9 +24,9 @@ pub(crate) fn new_table_name(sql: &str) -> Option<String> {
     is_rename.then(|| unquote(name).into_owned())
 }
 
-/// The other tokens of a statement that begins with `verb` and TABLE.
-fn words_after<'a>(sql: &'a str, verb: &str) -> Option<Vec<&'a str>> {
+/// The other tokens of a statement that begins with `keyword` and TABLE.
+fn words_after<'a>(sql: &'a str, keyword: &str) -> Option<Vec<&'a str>> {
     let mut words = tokens(after_blanks(sql)).take_while(|token| *token != ";");
-    let is_match = is_one_of(words.next()?, &[verb]) && is_one_of(words.next()?, &["TABLE"]);
+    let is_match = is_one_of(words.next()?, &[keyword]) && is_one_of(words.next()?, &["TABLE"]);
     is_match.then(|| words.collect())
 }

@@ -8,8 +8,9 @@ use std::time::Duration;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Effect, ErrorCode, ErrorKind, Result};
+use quorumlite_base::params;
 use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
-use quorumlite_sqlite::deferred_violation;
+use quorumlite_sqlite::{deferred_violation, quote};
 
 use super::definition::{Migration, Migrations, Work, invalid_migration};
 use super::history::{History, MigrationReport};
@@ -291,7 +292,27 @@ pub(super) async fn run_migration(
         }
     }
     let unchecked = transaction.call(|state, _| Ok(state.end_migration())).await?;
-    check_references(transaction, unchecked).await
+    check_references(transaction, &unchecked).await?;
+    check_skipped_actions(transaction, &unchecked).await
+}
+
+/// Fails if rows have outlived a parent that was not rebuilt. They may be meant to go or to stay.
+async fn check_skipped_actions(transaction: &Transaction, unchecked: &Unchecked) -> Result<()> {
+    let exists = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = ? COLLATE NOCASE";
+    for (parent, child) in &unchecked.skipped_actions {
+        if transaction.query(exists, params![child.as_str()]).await?.is_empty() {
+            continue;
+        }
+        let first_row = format!("SELECT 1 FROM {} LIMIT 1", quote(child));
+        if !transaction.query(first_row, ()).await?.is_empty() {
+            return Err(deferred_violation().with_advice(format!(
+                "{parent} was dropped and not rebuilt, while rows of {child} referred to it. To run \
+                 their ON DELETE action, run DELETE before DROP TABLE. To keep them as they are, \
+                 begin with PRAGMA foreign_keys = OFF"
+            )));
+        }
+    }
+    Ok(())
 }
 
 async fn run_statements(transaction: &Transaction, statements: Statements) -> Result<()> {
@@ -309,9 +330,9 @@ async fn run_statements(transaction: &Transaction, statements: Statements) -> Re
 }
 
 /// Fails if a row lacks its parent, after a migration that has done anything without foreign keys.
-async fn check_references(transaction: &Transaction, unchecked: Unchecked) -> Result<()> {
-    let Unchecked { were_keys_off, dropped_parents } = unchecked;
-    if !were_keys_off && dropped_parents.is_empty() {
+async fn check_references(transaction: &Transaction, unchecked: &Unchecked) -> Result<()> {
+    let dropped_parents = &unchecked.dropped_parents;
+    if !unchecked.were_keys_off && dropped_parents.is_empty() {
         return Ok(());
     }
     let sql =
