@@ -119,8 +119,16 @@ impl WriteQueues {
     /// Waits until every write that is queued for `database` now has its result, and reports the
     /// failures that nobody has waited for.
     pub(crate) async fn flush(&self, database: &str, deadline: Instant) -> Result<()> {
-        self.queue_of(database).flush(deadline).await?;
-        self.failures.report(database)
+        let queue = self.queue_of(database);
+        let reported = queue.reported.subscribe();
+        queue.flush(deadline).await?;
+        queue.reported.send_if_modified(|last| {
+            let Err(error) = self.failures.report(database) else { return false };
+            *last = Some(error);
+            true
+        });
+        let last = reported.borrow();
+        last.clone().filter(|_| last.has_changed()).map_or(Ok(()), Err)
     }
 
     fn queue_of(&self, database: &str) -> Arc<WriteQueue> {
@@ -162,6 +170,9 @@ struct WriteQueue {
     /// Cancelled when closing stops waiting for the group in flight.
     abandoned: CancellationToken,
     failures: Arc<WriteFailures>,
+    /// The last report of failures. Every flush in progress returns it, because any of their
+    /// callers may have made those writes.
+    reported: watch::Sender<Option<Error>>,
 }
 
 #[derive(Default)]

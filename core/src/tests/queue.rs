@@ -78,8 +78,9 @@ async fn failures_that_nobody_waits_for_are_reported_once() {
     node.enqueue(INSERT, params![2]).await.unwrap();
     let duplicate = node.enqueue(INSERT, params![2]).await.unwrap();
     assert!(duplicate.wait().now_or_never().is_none());
-    drop(held);
-    node.flush(None).await.unwrap_err();
+    let (one, another, ()) =
+        tokio::join!(biased; node.flush(None), node.flush(None), async { drop(held) });
+    assert!(one.is_err() && another.is_err(), "either caller may have made the write");
 
     other.enqueue(INSERT, params![1]).await.unwrap();
     let reported = node.close().await.unwrap_err();
