@@ -1,12 +1,16 @@
 """A new device receives no row that was deleted before, whoever has deleted it."""
 
 import contextlib
+import os
+import subprocess
+import sys
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 import quorumlite
 import quorumlite.dbapi2
-from conftest import Fleet
+from conftest import HANG, Fleet
 
 MARKER = "deleted before the token"
 DELETE = "DELETE FROM t WHERE id % 10"
@@ -49,3 +53,25 @@ def test_the_application_can_turn_it_off(node: quorumlite.Node, first: str) -> N
         connection.execute("PRAGMA secure_delete = OFF")
         connection.execute("SELECT * FROM t")
         assert connection.execute("PRAGMA secure_delete").fetchone() == (0,)
+
+
+def test_it_is_the_default_under_run_also_for_an_attached_database(tmp_path: Path) -> None:
+    script = """if True:
+        import sqlite3
+        direct = sqlite3.connect("app.db")
+        direct.executescript("CREATE TABLE t(v); INSERT INTO t VALUES (1), (2)")
+        other = sqlite3.connect(":memory:")
+        other.executescript("ATTACH 'app.db' AS app; DELETE FROM t WHERE v = 1")
+        print(*direct.execute("PRAGMA secure_delete"), *other.execute("PRAGMA app.secure_delete"))
+    """
+    run = [sys.executable, "-m", "quorumlite", "run", "--database", "app.db", "--"]
+    done = subprocess.run(
+        [*run, sys.executable, "-c", script],
+        cwd=tmp_path,
+        env={**os.environ, "XDG_CACHE_HOME": str(tmp_path / "cache")},
+        capture_output=True,
+        text=True,
+        timeout=HANG,
+        check=False,
+    )
+    assert done.stdout == "(1,) (1,)\n", done.stderr
