@@ -206,3 +206,23 @@ def test_a_stray_file_on_a_standby_does_not_stop_a_restart(deployment: Deploymen
     deployment.check_usable([1])
     assert [rows_in(path) for path in standby.kept()] == [[7]]
     assert not deployment.lines(QUESTION)
+
+
+@slow
+def test_a_file_is_asked_about_once_even_if_it_was_kept_before(deployment: Deployment) -> None:
+    active = deployment.start_with([1])
+    active.replace_file([7])
+    kept = active.until_kept([7])
+    deployment.check_usable([1])
+    for asks in (True, False):
+        if deployment.active is not active:
+            deployment.move_to(active)
+        deployment.stop()
+        Path(shutil.copy(kept, active.folder / "incoming")).replace(active.data / "app.db")
+        if asks:
+            deployment.spawn()
+            choose(active, "reject")
+            eventually(lambda: all(it["application"] for it in active.status()["members"]))
+            deployment.find_active()
+        else:
+            assert deployment.start().read() == [1, -1]

@@ -1,7 +1,7 @@
 //! [`Decisions`]: finds the [undecided files](quorumlite_pages::store::UndecidedFiles) of this
 //! machine, and carries out what the user chooses for them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -124,26 +124,33 @@ impl Decisions {
         )))
     }
 
-    /// Makes each undecided file its database, and returns the names of those that this has replaced.
-    /// A file whose name is free only returns to its place, for the caller to adopt.
+    /// Makes each undecided file its database, and returns their names.
     pub(super) async fn accept_all(&self) -> Result<Vec<String>> {
         // An older state must not replace anything.
         self.question().await?;
         let _copying = self.confirmed.lock().await;
-        let mut replaced = Vec::new();
-        for file in self.list().await? {
-            let name = file.name.clone();
+        let mut names = Vec::new();
+        // Only the newest file of each name counts.
+        let files = self.list().await?.into_iter();
+        let newest: BTreeMap<_, _> = files.map(|file| (file.name.clone(), file)).collect();
+        for (name, file) in newest {
             if self.context.store.state(&name).exists() {
                 let copy = move |store: &Store| store.undecided().copy(&file);
                 let copy = self.context.on_store(copy).await??;
                 self.adopter.load_file(&name, copy.path(), None, self.context.deadline()).await?;
                 self.context.on_store(|_| drop(copy)).await?;
-                replaced.push(name);
             } else {
                 self.context.on_store(move |store| store.kept().put_back(&file)).await??;
+                // Unlike a load, this gives the database the file's mode and owner.
+                self.adopter.adopt_new(&name).await?;
+                let adopted = name.clone();
+                let decide =
+                    move |store: &Store| store.undecided().decide(|file| file.name == adopted);
+                self.context.on_store(decide).await??;
             }
+            names.push(name);
         }
-        Ok(replaced)
+        Ok(names)
     }
 
     /// Leaves the undecided files where they were set aside, and returns their paths.

@@ -82,6 +82,7 @@ impl Offers {
         let mut places = markers::new_places(dir)?;
         if places.iter().any(|key| finished.contains(key)) {
             places.retain(|key| !finished.contains(key));
+            store.undecided().keep_watch()?;
             markers::set_new_places(dir, &places)?;
         }
         Ok(places)

@@ -14,7 +14,7 @@ use quorumlite_base::sync::Mutex;
 
 use super::FILES_TARGET;
 use super::catalog::Catalog;
-use super::disk::{holds_data, stamp_at, stored_stamp};
+use super::disk::{holds_data, prepare_new_file, stamp_at, stored_stamp};
 use super::errors::changed_again;
 use super::undecided::{UndecidedFile, UndecidedFiles};
 use super::undo::{Copies, unix_time};
@@ -135,7 +135,8 @@ impl KeptFiles {
             self.copies.retire(&paths, &[""])?;
         } else {
             let same = if journals.is_empty() { self.find_same(name, &paths) } else { None };
-            let kept = same.map_or_else(|| self.reserve_path(name, &paths), Ok)?;
+            let kept = same.unwrap_or_else(|| new_kept_path(&paths));
+            self.undecided.note_kept(name, &kept)?;
             for suffix in journals.into_iter().chain([""]) {
                 let from = paths.beside(suffix);
                 system::rename(&from, with_suffix(&kept, suffix)).map_err(at(&from))?;
@@ -150,10 +151,13 @@ impl KeptFiles {
     pub(super) fn copy_aside(&self, name: &str) -> Result<()> {
         let paths = self.places.paths(name);
         if let Some(same) = self.find_same(name, &paths) {
+            self.undecided.note_kept(name, &same)?;
             self.report(name, same);
             return Ok(());
         }
-        self.copy(name, &[""], self.reserve_path(name, &paths)?)
+        let kept = new_kept_path(&paths);
+        self.undecided.note_kept(name, &kept)?;
+        self.copy(name, &[""], kept)
     }
 
     /// Keeps a copy of a file that is being adopted, with the WAL that it is about to lose.
@@ -172,14 +176,7 @@ impl KeptFiles {
         Ok(())
     }
 
-    /// A path for the file of `name`, which is about to give way to the cluster's version.
-    fn reserve_path(&self, name: &str, paths: &Paths) -> Result<PathBuf> {
-        let kept = new_kept_path(paths);
-        self.undecided.note_kept(name, &kept)?;
-        Ok(kept)
-    }
-
-    /// Returns `file` to the path of its database, which the cluster does not have. Any other file
+    /// Copies `file` to the path of its database, which the cluster does not have. Any other file
     /// there is set aside.
     ///
     /// # Errors
@@ -192,23 +189,23 @@ impl KeptFiles {
             return Err(changed_again());
         }
         self.set_aside(&file.name)?;
-        // The journals are copied, so that the kept file is complete until it has moved.
+        prepare_new_file(&self.places, &paths)?;
+        remove_journals(&paths)?;
         for suffix in journals_with_data(&file.path) {
             let journal = File::open_existing(&with_suffix(&file.path, suffix), false)?;
             journal.copy_to(&paths.beside(suffix))?;
         }
-        system::rename(&file.path, &paths.database).map_err(at(&file.path))?;
-        paths.sync_folders()?;
-        for suffix in journals_with_data(&file.path) {
-            remove(&with_suffix(&file.path, suffix))?;
-        }
-        self.undecided.decide(|other| other == file)
+        let partial = paths.partial();
+        File::open_existing(&file.path, false)?.copy_to(&partial)?;
+        system::rename(&partial, &paths.database).map_err(at(&paths.database))?;
+        Ok(paths.sync_folders()?)
     }
 
     /// A kept file with the bytes of that at `paths`. A deployment that brings the same file every
     /// time must not fill the disk.
     fn find_same(&self, name: &str, paths: &Paths) -> Option<PathBuf> {
-        let mut candidates = Vec::new();
+        // The earlier files are not listed yet while the node starts.
+        let mut candidates = self.undecided.decided_paths(name);
         for (kept, owner) in self.files.lock().iter() {
             if owner == name {
                 candidates.push(kept.clone());

@@ -23,6 +23,10 @@ use crate::writer::Writer;
 
 /// Has the name of the database and the name of the file, for each undecided file.
 const LIST: &str = "quorumlite.undecided";
+/// The same for the files that are no longer undecided.
+const DECIDED: &str = "quorumlite.decided";
+/// Exists while a first start is unfinished, although the places are no longer new.
+const FIRST_START: &str = "quorumlite.first-start";
 /// The folder of the data directory that has a [`WorkingCopy`].
 const COPY_FOLDER: &str = "undecided";
 
@@ -59,6 +63,8 @@ struct State {
     compared: BTreeSet<String>,
     /// Oldest first.
     files: Vec<UndecidedFile>,
+    /// A deployment can bring one of these again, and the user is not asked twice.
+    decided: Vec<UndecidedFile>,
 }
 
 /// A private copy of an undecided file, which is removed with this. Only one may exist at a time.
@@ -71,14 +77,14 @@ impl UndecidedFiles {
         let mut state = State::default();
         let mut watch = None;
         if !places.is_empty() {
-            for [name, file] in read_list(&places.dir().join(LIST))?.as_chunks().0 {
-                let path = places.paths(name).database.with_file_name(file);
-                state.files.push(UndecidedFile { name: name.clone(), path });
-            }
+            state.files = read_files(places, LIST)?;
+            state.decided = read_files(places, DECIDED)?;
             let new_places = markers::new_places(places.dir())?;
             if markers::ran_last(places.dir()) {
                 watch = Some(Watch::Return);
-            } else if places.keys().iter().all(|key| new_places.contains(key)) {
+            } else if places.keys().iter().all(|key| new_places.contains(key))
+                || places.dir().join(FIRST_START).exists()
+            {
                 watch = Some(Watch::FirstStart);
             }
         }
@@ -91,11 +97,27 @@ impl UndecidedFiles {
         *self.watch.lock()
     }
 
+    /// Call this before a place stops being new, so that a restart continues a first start's watch.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn keep_watch(&self) -> Result<()> {
+        let _state = self.state.lock();
+        if self.watch() != Some(Watch::FirstStart) {
+            return Ok(());
+        }
+        write_list(self.places.dir(), FIRST_START, &self.places.keys())
+    }
+
     /// Ends the watch, except for the next file of each database in `late`.
     pub fn end_watch(&self, late: impl IntoIterator<Item = String>) {
         let mut state = self.state.lock();
         if self.watch.lock().take().is_some() {
             state.late.extend(late);
+            if state.late.is_empty() && self.places.dir().join(FIRST_START).exists() {
+                // After a failure, the next start only watches once more.
+                _ = write_list(self.places.dir(), FIRST_START, &[]);
+            }
         }
     }
 
@@ -112,14 +134,30 @@ impl UndecidedFiles {
         if !is_watched || state.compared.contains(name) || !self.places.has_place(name) {
             return Ok(());
         }
+        let file = UndecidedFile { name: name.to_owned(), path: path.to_owned() };
+        if state.decided.contains(&file) {
+            return Ok(());
+        }
         let mut files = state.files.clone();
-        files.push(UndecidedFile { name: name.to_owned(), path: path.to_owned() });
+        files.retain(|other| *other != file);
+        files.push(file);
         self.save(&mut state, files)?;
         state.late.remove(name);
         Ok(())
     }
 
-    /// Those that still exist, oldest first.
+    /// The files of the database `name` that were undecided once. They need not exist any more.
+    pub(super) fn decided_paths(&self, name: &str) -> Vec<PathBuf> {
+        let state = self.state.lock();
+        state
+            .decided
+            .iter()
+            .filter(|file| file.name == name)
+            .map(|file| file.path.clone())
+            .collect()
+    }
+
+    /// The undecided files that still exist, oldest first.
     pub fn list(&self) -> Vec<UndecidedFile> {
         let mut files = self.state.lock().files.clone();
         files.retain(|file| file.path.exists());
@@ -132,9 +170,16 @@ impl UndecidedFiles {
     /// Disk errors.
     pub fn decide(&self, chosen: impl Fn(&UndecidedFile) -> bool) -> Result<()> {
         let mut state = self.state.lock();
-        let mut files = state.files.clone();
-        files.retain(|file| !chosen(file));
-        if files == state.files { Ok(()) } else { self.save(&mut state, files) }
+        let (mut decided, files): (Vec<_>, Vec<_>) =
+            state.files.iter().cloned().partition(|file| chosen(file));
+        if decided.is_empty() {
+            return Ok(());
+        }
+        self.save(&mut state, files)?;
+        decided.append(&mut state.decided);
+        decided.retain(|file| file.path.exists());
+        state.decided = decided;
+        write_files(&self.places, DECIDED, &state.decided)
     }
 
     /// Copies `file` with its journals.
@@ -157,15 +202,28 @@ impl UndecidedFiles {
     }
 
     fn save(&self, state: &mut State, files: Vec<UndecidedFile>) -> Result<()> {
-        let mut items = Vec::new();
-        for UndecidedFile { name, path } in &files {
-            let file = path.file_name().unwrap_or_default().to_string_lossy();
-            items.extend([name.clone(), file.into_owned()]);
-        }
-        write_list(self.places.dir(), LIST, &items)?;
+        write_files(&self.places, LIST, &files)?;
         state.files = files;
         Ok(())
     }
+}
+
+fn read_files(places: &Places, list: &str) -> Result<Vec<UndecidedFile>> {
+    let mut files = Vec::new();
+    for [name, file] in read_list(&places.dir().join(list))?.as_chunks().0 {
+        let path = places.paths(name).database.with_file_name(file);
+        files.push(UndecidedFile { name: name.clone(), path });
+    }
+    Ok(files)
+}
+
+fn write_files(places: &Places, list: &str, files: &[UndecidedFile]) -> Result<()> {
+    let mut items = Vec::new();
+    for UndecidedFile { name, path } in files {
+        let file = path.file_name().unwrap_or_default().to_string_lossy();
+        items.extend([name.clone(), file.into_owned()]);
+    }
+    write_list(places.dir(), list, &items)
 }
 
 impl WorkingCopy {
