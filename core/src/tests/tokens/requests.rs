@@ -106,6 +106,7 @@ async fn every_request_type_against_every_kind_of_token() {
             let caller = Caller::new(node, token);
             for &method in &methods {
                 let expected = match (rights, method.and_then(required)) {
+                    (None, _) if *kind == "other cluster" => "FORBIDDEN_CLUSTER",
                     (None, _) => "FORBIDDEN_TOKEN",
                     (Some(Rights::Write), Some(_)) | (Some(_), Some(Rights::Read)) => "ok",
                     (Some(_), _) => "FORBIDDEN_RIGHTS",
