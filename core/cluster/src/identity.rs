@@ -13,7 +13,9 @@ use quorumlite_base::sync::RwLock;
 use quorumlite_log::Log;
 use quorumlite_pages::MAIN;
 use quorumlite_system::{Database, FeatureVersions};
-use quorumlite_transport::{Build, ClusterId, Local, Peer, Security, Token, Traffic};
+use quorumlite_transport::{
+    Build, ClusterId, Local, Peer, Security, Token, Traffic, resolve_service,
+};
 use sha2::{Digest, Sha256};
 use tokio::sync::SetOnce;
 
@@ -56,6 +58,8 @@ pub struct Identity {
     other_build: RwLock<Option<(Error, Instant)>>,
     /// The first node of another cluster that has claimed this one as its member.
     claimant: SetOnce<Peer>,
+    /// The address of the first leader of this cluster that has dialled this node as its member.
+    calling_leader: SetOnce<String>,
     leads: AtomicBool,
     home: RwLock<Home>,
     traffic: Arc<Traffic>,
@@ -81,6 +85,7 @@ impl Identity {
             addresses: Addresses::default(),
             other_build: RwLock::new(None),
             claimant: SetOnce::new(),
+            calling_leader: SetOnce::new(),
             leads: AtomicBool::new(false),
             home: RwLock::default(),
             traffic: Arc::default(),
@@ -168,6 +173,11 @@ impl Identity {
         self.claimant.wait().await
     }
 
+    /// Waits until another node dials this one as the leader of its cluster. Returns its address.
+    pub(crate) async fn calling_leader(&self) -> String {
+        self.calling_leader.wait().await.clone()
+    }
+
     /// Sets whether later handshakes come from a leader.
     pub(crate) fn set_leads(&self, leads: bool) {
         self.leads.store(leads, Ordering::Release);
@@ -201,6 +211,18 @@ impl Identity {
 
     pub(crate) fn set_avoided(&self, addresses: BTreeSet<String>) {
         self.home.write().avoided = addresses;
+    }
+
+    /// The nodes behind an address in `join` or `peers`. A service name may list an avoided address
+    /// only after the node has started.
+    pub(crate) async fn resolve_seed(&self, seed: String) -> Vec<String> {
+        let nodes = resolve_service(seed.clone()).await;
+        for node in &nodes {
+            if *node != seed {
+                self.note_member_at(node);
+            }
+        }
+        nodes
     }
 
     /// Records that a node of this cluster is at `address`. If that is an avoided one, this node is
@@ -420,6 +442,9 @@ impl Local for Identity {
         {
             self.note_member_at(address);
             self.addresses.record(&peer.node_id, address);
+            if peer.leads {
+                _ = self.calling_leader.set(address.clone());
+            }
         }
     }
 

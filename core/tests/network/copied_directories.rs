@@ -277,6 +277,42 @@ async fn an_old_copy_elects_no_leader_and_rejoins_once_a_majority_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_copy_from_when_it_was_the_only_voter_rejoins_the_grown_cluster() {
+    let site = Staging::new();
+    let (dir, old) = (site.data_dir(0), site.dir.path().join("old"));
+    Node::open(site.alone(0)).await.unwrap().close().await.unwrap();
+    copy_directory(&dir, &old);
+    let mut nodes = open_all((0..3).map(|i| site.with_peers(i))).await;
+    eventually("three voters", || async {
+        let members = nodes[0].status().unwrap().members;
+        (members.iter().filter(|m| m.role == Role::Voter).count() == 3).then_some(())
+    })
+    .await;
+    nodes[0].close().await.unwrap();
+    nodes[1].execute("CREATE TABLE t AS SELECT 1", ()).await.unwrap();
+
+    // On a busy machine the leader's claim may come too late.
+    let attempt = || async {
+        copy(&old, &dir, Method::Files);
+        let node = Node::open(site.alone(0)).await.ok()?;
+        if !same_directory_id(&dir, &old) {
+            return Some(node);
+        }
+        _ = node.close().await;
+        None
+    };
+    let rejoined = eventually("it rejoins", attempt).await;
+    assert_eq!(rows(&rejoined).await, 1);
+    nodes[0] = rejoined;
+    close(&nodes).await;
+}
+
+/// A rejoin writes another ID into the identity file.
+fn same_directory_id(one: &Path, other: &Path) -> bool {
+    fs::read(one.join("node")).unwrap() == fs::read(other.join("node")).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_renamed_directory_and_a_copy_of_the_only_voter_just_open() {
     let cluster = production().await;
     close(&cluster.nodes).await;

@@ -30,7 +30,7 @@ use crate::membership::claims;
 use crate::replica::Replica;
 
 /// How long a new node listens for a claim: the longest pause between two, and a handshake.
-const WAIT: Duration = claims::TIMEOUT.saturating_add(Duration::from_millis(250));
+pub(super) const WAIT: Duration = claims::TIMEOUT.saturating_add(Duration::from_millis(250));
 
 /// Waits for a claim, if the node is about to become the first of a cluster. Call it before an
 /// import or a restore. `handler` answers requests meanwhile.

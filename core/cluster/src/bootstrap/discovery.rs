@@ -10,7 +10,7 @@ use quorumlite_base::address::split_address;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_transport::local_network::is_local_network;
-use quorumlite_transport::{CallError, Peer, machines, pinned_address, resolve_service};
+use quorumlite_transport::{CallError, Peer, machines, pinned_address};
 
 use crate::peers::Peers;
 
@@ -31,7 +31,7 @@ impl Peers {
         // Resolve concurrently, so that a slow lookup delays no other.
         let asked = addresses.into_iter().map(|address| async {
             let is_mdns = is_local_network(&address);
-            let nodes = resolve_service(address).await.into_iter();
+            let nodes = self.replica.identity.resolve_seed(address).await.into_iter();
             join_all(nodes.map(|node| self.handshake(node, is_mdns, deadline))).await
         });
         join_all(asked).await.into_iter().flatten().collect()
@@ -48,7 +48,7 @@ impl Peers {
             let is_mdns = is_local_network(&address);
             let found = async move {
                 let all = async {
-                    let nodes = resolve_service(address.clone()).await;
+                    let nodes = self.replica.identity.resolve_seed(address.clone()).await;
                     join_all(nodes.iter().map(|node| machines(node))).await.concat()
                 };
                 let found = env::timeout(HELLO_TIMEOUT, all).await;

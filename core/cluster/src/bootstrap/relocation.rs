@@ -7,7 +7,8 @@
 //! `join` and `peers`, which is how a whole cluster moves.
 //!
 //! A copy may also be an old one, which has forgotten its votes and the entries that it has
-//! acknowledged. It therefore [rejoins](super::rejoin), unless it has no other voter.
+//! acknowledged. It therefore [rejoins](super::rejoin), unless it has no other voter and no leader
+//! claims it.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -24,6 +25,7 @@ use quorumlite_log::Log;
 use quorumlite_system::Database;
 use quorumlite_transport::{Client, Local, resolve_service};
 
+use super::claimed;
 use super::discovery::HELLO_TIMEOUT;
 use crate::config::Config;
 use crate::directory::home::{HOME_FILE, Origin};
@@ -37,6 +39,8 @@ pub(crate) struct Relocation {
     dir: PathBuf,
     /// The stored members. They are read only if the directory may have been copied or moved.
     members: Vec<MemberEntry>,
+    /// The address of a leader that has claimed this node, although it is the only stored voter.
+    leader: Option<String>,
     /// It is a copy, and other voters may rely on what it has forgotten.
     pub must_rejoin: bool,
     /// It listens at a new address, and avoids the stored ones.
@@ -55,8 +59,13 @@ impl Relocation {
     ) -> Result<Relocation> {
         let dir = identity.path()?;
         let has_dialled_out = config.is_dial_out() && dir.join(DIAL_OUT_MARKER).exists();
-        let mut found =
-            Relocation { dir, members: Vec::new(), must_rejoin: false, is_isolated: false };
+        let mut found = Relocation {
+            dir,
+            members: Vec::new(),
+            leader: None,
+            must_rejoin: false,
+            is_isolated: false,
+        };
         if identity.cluster_id().is_none() || address.is_none() && !has_dialled_out {
             return Ok(found);
         }
@@ -99,6 +108,11 @@ impl Relocation {
         if is_copy && found.is_isolated && (is_only_voter || seeds.is_empty()) {
             return Err(found.explain(found.copied()));
         }
+        // The cluster may have gained its other voters since the copy was made.
+        if is_copy && address.is_some() && is_only_voter {
+            found.leader = env::timeout(claimed::WAIT, identity.calling_leader()).await.ok();
+            found.must_rejoin = found.leader.is_some();
+        }
         if has_moved && avoids_any {
             tracing::warn!(
                 "this node is in a new place, and join and peers name none of the addresses that \
@@ -130,7 +144,7 @@ impl Relocation {
             return known_addresses(&self.dir);
         }
         let others = self.members.iter().filter(|m| m.node_id != me);
-        others.map(|m| m.info.address.clone()).collect()
+        others.map(|m| m.info.address.clone()).chain(self.leader.clone()).collect()
     }
 
     /// Refuses a copy that no majority will ever accept, before its files are touched.

@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_transport::local_network::is_local_network;
-use quorumlite_transport::{CallError, Link, resolve_service};
+use quorumlite_transport::{CallError, Link};
 
 use crate::codec;
 use crate::proto::{FollowRequest, FollowResponse, Method};
@@ -72,7 +72,11 @@ fn rank(error: Error, is_configured: bool) -> (u8, Error) {
 
 /// Each address once, and whether the application has named it. Never empty.
 async fn candidates(replica: &Replica, join: &[String]) -> VecDeque<(String, bool)> {
-    let resolved = join_all(join.iter().cloned().map(resolve_service)).await;
+    let mut lookups = Vec::new();
+    for seed in join {
+        lookups.push(replica.identity.resolve_seed(seed.clone()));
+    }
+    let resolved = join_all(lookups).await;
     let mut all = VecDeque::new();
     for (name, nodes) in join.iter().zip(resolved) {
         all.extend(nodes.into_iter().map(|node| (node, !is_local_network(name))));
