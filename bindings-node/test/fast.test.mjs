@@ -70,10 +70,11 @@ test("a small read runs inline, sees the last write, and lets timers run", async
 
 test("an inline query that becomes slow moves to another thread", async (t) => {
   const node = await standalone(t);
-  const SQL = `${numbers("?")} SELECT count(*) AS n FROM n`;
-  await untilInline(() => node.query(SQL, [1]));
+  // On a slow machine, even one step of the recursion is too slow to run inline.
+  const SQL = `SELECT CASE WHEN ? THEN (${numbers(-1)} SELECT count(*) FROM n) END`;
+  await untilInline(() => node.query(SQL, [0]));
   const stop = new AbortController();
-  const endless = node.query(SQL, [-1], { signal: stop.signal });
+  const endless = node.query(SQL, [1], { signal: stop.signal });
   stop.abort();
   await assert.rejects(endless, { name: "AbortError" });
 });
