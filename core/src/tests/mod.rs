@@ -274,20 +274,21 @@ async fn max_staleness_measures_data_age_not_last_contact() {
 async fn the_write_lock_passes_on_before_a_commit_is_applied() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).await.unwrap();
-    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    node.execute_batch(["CREATE TABLE t(a)", "CREATE TABLE u(a)"]).await.unwrap();
     let options =
         TransactionOptions { mode: Some(TransactionMode::Immediate), ..Default::default() };
     let [first, second] = [(); 2].map(|()| node.begin(options.clone()).unwrap());
     first.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     let paused = node.core_for_test().consensus.system_database().pause_apply();
     let successor = async {
-        assert_eq!(second.query("SELECT a FROM t", ()).await.unwrap().len(), 1);
+        assert!(second.query("SELECT a FROM u", ()).await.unwrap().is_empty());
         assert!(node.query("SELECT a FROM t", ()).await.unwrap().is_empty());
-        // It wrote nothing, but has read a row that may not commit.
-        let mut commit = std::pin::pin!(second.commit());
-        assert!(tokio::time::timeout(Duration::from_millis(200), &mut commit).await.is_err());
+        // It has the lock, but must not read a row that may not commit.
+        let mut read = std::pin::pin!(second.query("SELECT a FROM t", ()));
+        assert!(tokio::time::timeout(Duration::from_millis(200), &mut read).await.is_err());
         drop(paused);
-        commit.await
+        assert_eq!(read.await.unwrap().len(), 1);
+        second.commit().await
     };
     tokio::try_join!(successor, first.commit()).unwrap();
     node.close().await.unwrap();
