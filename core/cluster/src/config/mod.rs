@@ -629,7 +629,7 @@ impl Config {
     #[doc(hidden)]
     pub fn settings(&self) -> ConnectionSettings {
         let settings = self.rqlite_defaults.then(sqlite_defaults).unwrap_or_default();
-        settings.with(ConnectionSetting::SecureDelete, self.secure_delete)
+        settings.with(ConnectionSetting::SecureDelete, (!self.secure_delete).then_some(false))
     }
 
     /// Whether these are the options of a dial-out replica.
