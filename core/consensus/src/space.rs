@@ -101,7 +101,7 @@ impl SpaceCheck {
         if is_current && voters.is_shortage_final() && !voters.majority_has(bytes, own) {
             return no_space(
                 "too few voters have enough disk space for this write. Delete data, or free space \
-                 on their disks",
+                 on their disks. If a DELETE fails too, see docs/runbooks/full-disk.md",
             );
         }
         voters.wanted = Some(voters.wanted.map_or(bytes, |wanted| wanted.min(bytes)));

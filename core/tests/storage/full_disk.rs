@@ -54,9 +54,12 @@ async fn assert_rows(node: &Node, expected: i64) {
     }
 }
 
-/// Deleting data makes room for writes.
+/// Deleting data makes room for writes, by the runbook's way that needs no space for overwriting.
 async fn assert_recovers(node: &Node) {
-    node.execute("DELETE FROM t WHERE id > 1", ()).await.unwrap();
+    let session = node.session(SessionOptions::default()).unwrap();
+    session.execute("PRAGMA secure_delete = FAST", ()).await.unwrap();
+    session.execute("DELETE FROM t WHERE id > 1", ()).await.unwrap();
+    drop(session);
     eventually("writes resume", || async { insert(node).await.ok() }).await;
     assert_rows(node, 2).await;
 }
@@ -74,6 +77,7 @@ async fn the_quota_refuses_growth_but_not_deletion() {
     let copy = node.execute("CREATE TABLE IF NOT EXISTS u AS SELECT * FROM t", ()).await;
     assert_full(&copy.unwrap_err());
     assert_rows(&node, rows).await;
+    node.execute("DELETE FROM t WHERE id > 1", ()).await.unwrap();
     assert_recovers(&node).await;
     node.execute("VACUUM", ()).await.unwrap();
     assert_eq!(node.status().unwrap().space_warning, None);
