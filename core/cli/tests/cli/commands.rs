@@ -221,7 +221,7 @@ fn every_command_has_help() {
         count += 1;
     }
     let has_files = usize::from(cfg!(target_os = "linux"));
-    assert_eq!(count, 28 + usize::from(cfg!(feature = "http")) + has_files);
+    assert_eq!(count, 29 + usize::from(cfg!(feature = "http")) + has_files);
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
     // The program itself and the eight actions of `databases`, `feeds` and `tokens` also have
