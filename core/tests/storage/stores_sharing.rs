@@ -72,6 +72,8 @@ async fn the_url_can_be_changed_one_member_at_a_time() {
         until_marked(dir, true).await;
     }
     run(&nodes[0], "INSERT INTO t VALUES (1)").await;
+    // A follower may not have applied its own write yet.
+    nodes[0].query("SELECT * FROM t", ()).await.unwrap();
     let content = backed_up(&nodes[0]).await;
     eventually("a complete backup", || async {
         restored(Restore::new(url(&new))).await.ok().filter(|copy| copy.hash == content.hash)

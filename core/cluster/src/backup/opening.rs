@@ -2,10 +2,11 @@
 //! own. A store that does not answer at once proves nothing, so the node opens, and the same checks
 //! report later.
 
-use quorumlite_archive::{Archive, Backups};
+use quorumlite_archive::{Archive, Backups, StoredKey};
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
+use quorumlite_base::role::Role;
 
 use super::service::{BackupService, Destination, STORE_WAIT};
 use super::sharing;
@@ -27,6 +28,7 @@ impl BackupService {
         let Some((archive, options)) = destination.filter(|_| is_checked) else {
             return enter.await;
         };
+        let is_new = self.consensus.is_fresh();
         // The other members look for the probe as soon as this one has joined.
         let publish = async {
             let is_reachable = self.replica.server.is_none()
@@ -38,7 +40,22 @@ impl BackupService {
             return Ok(());
         }
         let key = boxed(self.check_key(archive, options));
-        tokio::try_join!(key, boxed(self.check_sharing(archive))).map(drop)
+        match tokio::try_join!(key, boxed(self.check_sharing(archive))) {
+            Err(error) if is_new && self.is_needed_for_quorum() => {
+                tracing::error!(%error, "this node cannot back up, but its cluster needs its vote");
+                Ok(())
+            }
+            checked => checked.map(drop),
+        }
+    }
+
+    /// Whether this node votes in a cluster that has data. If it has just joined, closing it could
+    /// take the majority from members that had one without it.
+    fn is_needed_for_quorum(&self) -> bool {
+        let me = self.replica.node_id();
+        let members = self.consensus.membership.members();
+        let is_voter = members.iter().any(|m| m.node_id == me && m.role == Role::Voter);
+        is_voter && !self.is_standalone() && self.consensus.store().bytes() > 0
     }
 
     async fn check_key(&self, archive: &Archive, options: &Backups) -> Result<()> {
@@ -53,6 +70,10 @@ impl BackupService {
             archive.newest_key(timeline, &archive.bases(timeline).await?).await
         });
         let Some(newest) = newest.await else { return Ok(()) };
+        // A member may not have applied the last rotation yet.
+        if !self.is_standalone() && matches!(newest, Some(StoredKey::Known(_))) {
+            return Ok(());
+        }
         let rotation = self.consensus.system_database().key_rotation();
         self.required_key(&archive.keys, newest, rotation.as_ref()).transpose().map(drop)
     }

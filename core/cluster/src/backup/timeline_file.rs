@@ -89,8 +89,8 @@ impl TimelineFile {
             return false;
         }
         let Some((old, new)) = self.place.as_ref().zip(now.place.as_ref()) else { return true };
-        let is_gone = old.path == new.path
-            || Path::new(&old.path).join("log").try_exists().is_ok_and(|exists| !exists);
+        // Other files at the same path may be a test, while the original is set aside.
+        let is_gone = Path::new(&old.path).join("log").try_exists().is_ok_and(|exists| !exists);
         !(old.machine == new.machine && is_gone)
     }
 
