@@ -7,8 +7,8 @@ from conftest import RunPython, check
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
-# The async runtime, and the threads for the log, apply and writes. Linux truncates the names.
-REQUIRED = {"quorumlite", "quorumlite-log", "quorumlite-appl", "quorumlite-writ"}
+# The async runtime, and the threads for the log, apply, writes and warnings. Linux cuts the names.
+REQUIRED = {"quorumlite", "quorumlite-log", "quorumlite-appl", "quorumlite-writ", "quorumlite-logs"}
 
 
 @pytest.mark.parametrize(
