@@ -59,6 +59,8 @@ impl Connection {
         if self.lock == Lock::Held {
             return self.reclaim_lock();
         }
+        // An early lock has ended with the owner, so a write must ask the next one.
+        self.lock = Lock::Free;
         // This commits nothing, so its failure must not end the instance that has the fence.
         let commit = Some(Commit { fence: None, ..self.confirmation() });
         let request = Resume { commit, grant: Some(self.grant.clone()), sent_after: None };
