@@ -238,6 +238,9 @@ async fn a_weak_secret_is_refused_but_may_be_accepted() {
         "'The same long random text'\n",
         "a long random string",
         "$(openssl rand -hex 32)",
+        "${QUORUMLITE_SECRET}",
+        "$QUORUMLITE_SECRET",
+        "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa",
     ];
     for secret in weak {
         let e = Node::open(config.clone().secret(secret)).await.unwrap_err();
