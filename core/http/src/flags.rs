@@ -11,6 +11,15 @@ use percent_encoding::percent_decode_str;
 
 use crate::error::ApiError;
 
+/// The flags of all routes. Clients of rqlite send some of theirs with every request.
+const KNOWN: &str = "after associative blob_array compress db db_timeout exact fmt force freshness \
+    freshness_strict key level linearizable_timeout login max_rows noleader nonvoters pretty q \
+    qualify_columns queue raft_index redirect retries skip sync tables timeout timings transaction \
+    vacuum ver wait";
+
+/// The flags of rqlite that have no effect here.
+const IGNORED: &str = "bypass chunk_kb errors noparse norwrandom norwtime trailing_logs vtypes";
+
 /// A request extension with a query string that is too long for a [`Uri`].
 #[derive(Debug, Clone)]
 pub struct LongQuery(pub Arc<str>);
@@ -47,6 +56,19 @@ impl Flags {
             Ok((decode(name)?, decode(value)?))
         });
         Ok(Flags { pairs: pairs.collect::<Result<_, ApiError>>()?, ..Flags::default() })
+    }
+
+    /// Refuses an unknown flag with 400. A mistyped `db` or `transaction` would change what a
+    /// request does.
+    pub fn check_names(&self) -> Result<(), ApiError> {
+        let is_known =
+            |name: &str| KNOWN.split(' ').chain(IGNORED.split(' ')).any(|known| known == name);
+        match self.pairs.iter().find(|(name, _)| !is_known(name)) {
+            Some((name, _)) => {
+                Err(ApiError::bad_request(format!("{name:?} is not a flag: use one of {KNOWN}")))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Whether the flag is present. As in rqlite, its value is ignored: `pretty=false` is on.

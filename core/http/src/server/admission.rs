@@ -91,6 +91,11 @@ impl Admission {
         self.browser.check_host(&head.headers, grant.user.is_some())?;
 
         let is_get = endpoint.method == Method::GET;
+        // rqlite ignores unknown flags, which `rqlite_defaults` keeps where nothing can change.
+        let is_lenient = endpoint.is_console() || (is_get && !self.state.options.stored_values);
+        if !is_lenient {
+            Flags::from_request_parts(&mut head, &()).await?.check_names()?;
+        }
         let (body, reservation) = if body.is_end_stream() {
             (body, None)
         } else if endpoint.required == LOAD {

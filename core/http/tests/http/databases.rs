@@ -110,3 +110,16 @@ async fn a_wrong_or_forgotten_name_creates_nothing() {
     );
     server.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mistyped_flag_changes_nothing() {
+    let (server, _folder) = start().await;
+    for flags in ["db=a.db&database=b.db", "db=a.db&transacton"] {
+        let reply = server.post(&format!("/db/execute?{flags}"), json!(["DELETE FROM t"])).await;
+        assert_eq!(reply.status, 400);
+        assert!(reply.text().contains("is not a flag"), "{reply:?}");
+    }
+    assert_eq!(server.get(&format!("/db/query?db=a.db&levl=none&{READ}")).await.status, 400);
+    assert_eq!(values(&server, "a.db&norwrandom").await, json!([["a.db"]]));
+    server.close().await;
+}
