@@ -1,4 +1,4 @@
-//! Reads a store that is a local folder.
+//! Reads a store that is a local folder, and creates its timelines' folders.
 //!
 //! `object_store` aborts a listing at the first unusual name or broken link, but a folder may also
 //! hold unrelated files.
@@ -7,6 +7,23 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
+
+use quorumlite_base::host::files;
+
+/// Durably creates `folder` for this user alone, unless it exists. Backups may be unencrypted.
+pub(crate) fn create_private(folder: &Path) -> io::Result<()> {
+    let missing: Vec<&Path> = folder.ancestors().take_while(|path| !path.exists()).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    folder.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let mut builder = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    // This also succeeds if another member has just created it.
+    builder.recursive(true).create(folder)?;
+    missing.iter().filter_map(|path| path.parent()).try_for_each(files::sync_foreign_dir)
+}
 
 /// The UTF-8 names in `folder` that satisfy `wanted`, with their metadata. Empty if the folder is
 /// missing.

@@ -265,13 +265,24 @@ impl Store {
     }
 
     pub(crate) async fn write(&self, key: &str, bytes: Vec<u8>) -> Result<()> {
+        self.create_folder_of(key).await?;
         let written = self.guarded(self.objects.put(&self.path(key), bytes.into())).await?;
         written.map(drop).map_err(|e| self.failed("written", &e))
     }
 
     pub(crate) async fn begin(&self, key: &str) -> Result<Parts<'_>> {
+        self.create_folder_of(key).await?;
         let upload = self.objects.put_multipart(&self.path(key)).await;
         Ok(Parts { store: self, upload: upload.map_err(|e| self.failed("written", &e))? })
+    }
+
+    /// `object_store` would let every user read the folder of a timeline.
+    async fn create_folder_of(&self, key: &str) -> Result<()> {
+        let (Some(root), Some((timeline, _))) = (&self.folder, key.split_once('/')) else {
+            return Ok(());
+        };
+        let folder = root.join(timeline);
+        self.in_folder("written", move || folder::create_private(&folder)).await
     }
 
     /// Deletes objects, ignoring missing ones.

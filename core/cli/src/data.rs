@@ -273,13 +273,16 @@ fn load_database(
     if !replace && !is_new {
         let file = file.display();
         let dir = dir.display();
+        let name = args.database.name.as_ref();
+        let target = name.map_or("the database".to_owned(), |name| format!("the database {name}"));
+        let flag = name.map_or(String::new(), |name| format!(" --database {name}"));
         let mut message = format!(
-            "{file} is a database: loading it replaces all data in {dir} and its cluster. Pass \
+            "{file} is a database: loading it replaces {target} in {dir} and its cluster. Pass \
              --replace if that is intended"
         );
         if key.is_none() {
             message += &format!(
-                "; `sqlite3 {file} .dump | quorumlite load {dir} -` adds to the existing data"
+                "; `sqlite3 {file} .dump | quorumlite load {dir} -{flag}` adds to the existing data"
             );
         }
         return Err(Failure::usage(message));
@@ -299,7 +302,15 @@ fn load_database(
 /// The database to replace. A missing one is created if it is a file of `quorumlite run`, or if the
 /// load undoes its drop. Any other unknown name is more likely a typing error.
 async fn open_for_load(node: &Node, args: &LoadArgs, json: bool) -> Result<Database, Failure> {
-    let Some(name) = &args.database.name else { return args.database.open(node).await };
+    let Some(name) = &args.database.name else {
+        let main = args.database.open(node).await?;
+        if node.stored_databases().await?.len() > 1 {
+            return Err(Failure::usage(
+                "this node has several databases: name the one to replace with --database, also main",
+            ));
+        }
+        return Ok(main);
+    };
     let unknown = match node.database(name).await {
         Err(error) if error.code() == ErrorCode::ConfigDatabaseUnknown => error,
         found => return Ok(found?),

@@ -363,3 +363,22 @@ async fn a_process_that_is_killed_leaves_the_old_state_or_the_new() {
         node.close().await.unwrap();
     }
 }
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_refills_a_folder_that_was_moved_and_keeps_it_private() {
+    use std::os::unix::fs::PermissionsExt;
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    // It checks the store only once a minute.
+    let node = open(dir, Backups::new(url(dir))).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    backed_up(&node).await;
+    run(&node, "INSERT INTO t VALUES (1)").await;
+    let content = backed_up(&node).await;
+    std::fs::rename(url(dir), dir.join("moved")).unwrap();
+    node.close().await.unwrap();
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap().hash, content.hash);
+    let folder = objects(dir, "base-")[0].parent().unwrap().metadata().unwrap();
+    assert_eq!(folder.permissions().mode() & 0o077, 0);
+}

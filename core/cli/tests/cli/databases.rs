@@ -74,7 +74,9 @@ fn a_backup_of_main_alone_must_be_asked_for() {
     let folder = plain_files();
     let home = folder.path();
     succeed(home, "run --database data/a.db --database data/b.db true", "");
-    for command in ["backup DIR copy.db", "dump DIR", "shell DIR .dump"] {
+    for command in
+        ["backup DIR copy.db", "dump DIR", "shell DIR .dump", "load --replace DIR copy.db"]
+    {
         let command = command.replace("DIR", "data/a.db.quorumlite");
         let (status, _, err) = call(home, &command, "");
         assert!(status != Some(0) && err.contains("several databases"), "{command}: {err}");

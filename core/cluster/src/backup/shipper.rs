@@ -178,6 +178,10 @@ impl Shipper {
             self.writer.check_sound()?;
             backups.report(Work::Rotation, self.writer.unfinished_rotation());
             let is_last = backups.closing.ended();
+            if is_last && self.has_lost_bases().await {
+                let message = "the full backups are missing from the store";
+                self.start_over(Error::new(ErrorCode::BackupFailed, message));
+            }
             if self.upload.is_none() && env::now() >= self.bases.until && self.is_due().await? {
                 self.begin_base().await?;
             }
@@ -223,6 +227,15 @@ impl Shipper {
         } else {
             self.base.as_ref().map(|base| base.to)
         }
+    }
+
+    /// Whether the store has been emptied or moved since the last check.
+    async fn has_lost_bases(&self) -> bool {
+        if self.base.is_none() || self.upload.is_some() {
+            return false;
+        }
+        let listed = env::timeout(STORE_WAIT, self.writer.archive.bases(&self.writer.timeline));
+        matches!(listed.await, Ok(Ok(catalog)) if catalog.describe().is_empty())
     }
 
     /// Reports `problem` until a new base is stored.
