@@ -280,6 +280,10 @@ def test_one_database_or_all_are_restored_to_an_earlier_point(site: Site, tmp_pa
     site.variables["QUORUMLITE_NODE_ID"] = "restored"
     command = [*TOOL, "restore", backups, site.node, "--to-index", str(index)]
     subprocess.run(command, env=os.environ | site.variables, check=True)
-    assert site.start().sql("INSERT INTO t VALUES (3); " + ROWS) == [[1], [2], [3]]
+    # The file that is still there has a later commit than the restored database.
+    site.spawn()
+    eventually(lambda: "waits until you choose" in site.errors())
+    site.tool("reject", site.node)
+    assert site.wait().sql("INSERT INTO t VALUES (3); " + ROWS) == [[1], [2], [3]]
     assert site.sql(ROWS, "later.db") == [[1]]
     assert len(list(site.data.glob("app.db.kept-*.quorumlite"))) == 1

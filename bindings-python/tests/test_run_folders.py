@@ -290,6 +290,10 @@ def test_a_restore_by_time_has_the_files_of_its_rows(single: Member, tmp_path: P
     del single.variables["QUORUMLITE_BACKUPS"]
     single.node.rename(tmp_path / "lost")
     single.tool("restore", tmp_path / "backups", single.node, "--to-time", moment)
-    assert single.start().read() == [1]
+    # The database that is still there has a later commit than the restored one.
+    single.spawn()
+    single.until_line("waits until you choose")
+    single.tool("reject", single.node)
+    assert single.wait().read() == [1]
     assert describe(single.data) == expected
     assert kept(single) == {"changed": b"new", "second": b"text"}

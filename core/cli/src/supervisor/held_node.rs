@@ -118,8 +118,7 @@ impl HeldNode {
     /// Takes one step in adopting the databases and the folders with which the cluster starts. Returns
     /// why the command must still wait, if it must.
     pub async fn compare_files(&self) -> Result<Option<String>> {
-        let needs_majority = self.instances() == Some(Instances::One);
-        if let Some(reason) = self.replication.compare_files(needs_majority).await? {
+        if let Some(reason) = self.compare_databases().await? {
             return Ok(Some(reason));
         }
         let is_in_instance = match self.duty {
@@ -134,6 +133,12 @@ impl HeldNode {
         }
         let is_supervised = self.instances().is_some();
         self.replication.folders.prepare(&self.node, is_supervised, self.is_member).await
+    }
+
+    /// As [`HeldNode::compare_files`], without the folders.
+    pub async fn compare_databases(&self) -> Result<Option<String>> {
+        let needs_majority = self.instances() == Some(Instances::One);
+        self.replication.compare_files(needs_majority).await
     }
 
     /// `None` if the command runs once.

@@ -37,6 +37,13 @@ pub struct Supervisor<'a> {
     pub signals: Signals,
 }
 
+/// What a machine compares with the cluster. The folders of `--files` need that only once.
+#[derive(Clone, Copy)]
+enum Scope {
+    Everything,
+    Databases,
+}
+
 /// The earlier attempts on this machine.
 struct Backoff {
     /// The time before which the command does not run here, unless it is moved here.
@@ -50,7 +57,7 @@ impl Supervisor<'_> {
     /// Returns the command's status, or `None` if `run` was stopped while no command was running.
     pub async fn run(mut self) -> Result<Option<ExitStatus>, Failure> {
         let Some(instances) = self.held.instances() else {
-            if !self.wait_for_files().await? {
+            if !self.wait_for_files(Scope::Everything).await? {
                 return Err(Failure::Interrupted);
             }
             alarms::report(self.held.node.clone(), false);
@@ -70,7 +77,7 @@ impl Supervisor<'_> {
         };
         let mut backoff = Backoff { until: Instant::now(), failures: 0, has_hinted: false };
         self.become_standby().await;
-        if !self.wait_for_files().await? {
+        if !self.wait_for_files(Scope::Everything).await? {
             return Ok(None);
         }
         alarms::report(self.held.node.clone(), true);
@@ -96,8 +103,8 @@ impl Supervisor<'_> {
                 End::Failed { reason, .. } => reason,
             };
             backoff.record(&reason, began.elapsed()).await;
-            // The files may be the reason, and this machine is then no standby.
-            if !self.wait_for_files().await? {
+            // A database may be the reason, and this machine is then no standby.
+            if !self.wait_for_files(Scope::Databases).await? {
                 return Ok(None);
             }
         }
@@ -105,17 +112,23 @@ impl Supervisor<'_> {
 
     /// Waits until the application would find the right data here, and its commits would be
     /// replicated. Returns false if `run` is told to stop meanwhile.
-    async fn wait_for_files(&mut self) -> Result<bool, Failure> {
+    async fn wait_for_files(&mut self, scope: Scope) -> Result<bool, Failure> {
         let held = self.held;
         let once = self.held.instances().is_none();
         let began = Instant::now();
         let mut said = String::new();
         let mut pause = Duration::ZERO;
         loop {
+            let compare = async {
+                match scope {
+                    Scope::Everything => held.compare_files().await,
+                    Scope::Databases => held.compare_databases().await,
+                }
+            };
             let compared = tokio::select! {
                 biased;
                 () = self.signals.stop_requested() => return Ok(false),
-                compared = sleep(pause).then(|()| held.compare_files()) => compared,
+                compared = sleep(pause).then(|()| compare) => compared,
             };
             let reason = match compared {
                 Ok(None) => break,
