@@ -18,8 +18,11 @@ internal object Exit {
     fun main(args: Array<String>) {
         val (how, dir, listen) = args
         runBlocking {
-            val config = Config(dir, listen = listen.ifEmpty { null }, secret = listen.ifEmpty { null })
+            val secret = "a secret for tests".takeIf { listen.isNotEmpty() }
+            val config = Config(dir, listen = listen.ifEmpty { null }, secret = secret)
             if (how == "opening") {
+                // The test expects no output, and the join may warn.
+                Quorumlite.startLogging(LogLevel.OFF)
                 val joining = config.copy(join = listOf("127.0.0.1:1"), timeout = 1.hours)
                 GlobalScope.launch { Quorumlite.open(joining) }
                 while (!File(dir, "quorumlite.lock").exists()) delay(5)
