@@ -84,9 +84,32 @@ unsafe extern "C" fn first_write(
     unsafe {
         let watch = (*file).pMethods.cast::<Watch>().cast_mut();
         let Watch { original, name, is_wal, .. } = watch.read();
-        (*watch).methods.xWrite = (*original).xWrite;
         report(CStr::from_ptr(name), is_wal, true);
-        (*original).xWrite.map_or(ffi::SQLITE_IOERR_WRITE, |write| write(file, bytes, len, offset))
+        let Some(write) = (*original).xWrite else { return ffi::SQLITE_IOERR_WRITE };
+        let code = with_methods(file, original, || write(file, bytes, len, offset));
+        // Only now, because another watch below this one has just done the same.
+        (*watch).methods.xWrite = (*original).xWrite;
+        code
+    }
+}
+
+/// Runs `call` while `file` has its `original` methods. Those may belong to another [`Watch`], if
+/// this VFS is in the chain twice, and that one also finds itself through the file.
+///
+/// # Safety
+/// `file` must be open, and in a call of one of its methods.
+unsafe fn with_methods(
+    file: *mut sqlite3_file,
+    original: *const sqlite3_io_methods,
+    call: impl FnOnce() -> c_int,
+) -> c_int {
+    // SAFETY: see above. SQLite uses a file on one thread at a time.
+    unsafe {
+        let watch = (*file).pMethods;
+        (*file).pMethods = original;
+        let code = call();
+        (*file).pMethods = watch;
+        code
     }
 }
 
@@ -102,7 +125,8 @@ unsafe extern "C" fn file_control(
         if op == ffi::SQLITE_FCNTL_COMMIT_PHASETWO && !replicate_commit(CStr::from_ptr(name)) {
             return SQLITE_IOERR_COMMIT_UNKNOWN;
         }
-        (*original).xFileControl.map_or(ffi::SQLITE_NOTFOUND, |control| control(file, op, argument))
+        let Some(control) = (*original).xFileControl else { return ffi::SQLITE_NOTFOUND };
+        with_methods(file, original, || control(file, op, argument))
     }
 }
 
