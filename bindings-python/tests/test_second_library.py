@@ -47,4 +47,6 @@ plain("INSERT INTO t VALUES (2)")
 with quorumlite.open("n") as node:
     assert node.query("SELECT v FROM t") == [(1,), (2,)]
 """
-    check(run_python(PLAIN + script))
+    done = run_python(PLAIN + script)
+    assert done.returncode == 0, done.stderr
+    assert 'the database "main" was replaced' in done.stderr
