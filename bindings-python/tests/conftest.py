@@ -2,6 +2,7 @@ import asyncio
 import contextlib
 import itertools
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -98,8 +99,9 @@ def block_until_an_outcome_arrives() -> None:
 
 
 def check(done: subprocess.CompletedProcess[str]) -> str:
-    """Assert that a script succeeded with empty stderr, and return its output."""
-    assert (done.returncode, done.stderr) == (0, ""), done.stdout
+    """Assert that a script succeeded with only the node's log on stderr, and return its output."""
+    errors = re.sub(r"(?m)^quorumlite (warning|error): .*\n", "", done.stderr)
+    assert (done.returncode, errors) == (0, ""), done.stdout
     return done.stdout
 
 

@@ -125,7 +125,9 @@ def test_a_warning_just_before_exit_is_printed(run_python):
         import quorumlite
         quorumlite.open("data").enqueue("INSERT INTO nowhere VALUES (1)")
     """
-    assert "no such table: nowhere" in run_python(script).stderr
+    printed = run_python(script).stderr
+    assert printed.startswith("quorumlite warning: ")
+    assert "no such table: nowhere" in printed
 
 
 def test_a_forked_child_logs_too(run_python: RunPython, free_port: Callable[[], int]) -> None:

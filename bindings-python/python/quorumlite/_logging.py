@@ -35,4 +35,6 @@ def emit(records: list[tuple[str, str, str, str | None, int | None]]) -> None:
     logger = getLogger("quorumlite")
     for level, message, target, node_id, index in records:
         about = {"node_id": node_id, "index": index, "target": target}
-        logger.log(_LEVELS[level], "%s", message, extra=about)
+        # Without a handler, `logging` prints the message alone, which would not say whose it is.
+        source = "" if logger.hasHandlers() else f"quorumlite {level}: "
+        logger.log(_LEVELS[level], "%s%s", source, message, extra=about)
