@@ -80,7 +80,13 @@ test("feed options are validated and listed", async (t) => {
   const webhook = { url: "http://127.0.0.1/", format: "xml" };
   await assert.rejects(node.createFeed("g", { webhook }), { code: "CONFIG_FEED" });
   await assert.rejects(node.resumeFeed("g"), { code: "CONFIG_FEED_UNKNOWN" });
-  const listed = (await node.feeds()).map((f) => [f.name, f.tables, f.maxBytes, f.webhookUrl, f.lossy]);
+  const listed = (await node.feeds()).map((f) => [
+    f.name,
+    f.tables,
+    f.maxBytes,
+    f.webhookUrl,
+    f.lossy,
+  ]);
   assert.deepEqual(listed, [["f", ["t"], 2 ** 33, null, true]]);
 });
 

@@ -89,7 +89,15 @@ function checkNames(v: unknown, name: string): string[] {
 
 /** Validates the options and creates a feed. */
 export async function createFeed(node: NativeNode, name: string, options: unknown): Promise<void> {
-  const names = ["tables", "snapshot", "maxBytes", "webhook", "databases", "lossy", "signal"] as const;
+  const names = [
+    "tables",
+    "snapshot",
+    "maxBytes",
+    "webhook",
+    "databases",
+    "lossy",
+    "signal",
+  ] as const;
   const o = check.options(options, "createFeed", names);
   const checked = {
     tables: check.optional(o.tables, "tables", checkNames),

@@ -76,7 +76,7 @@ EXCEPTIONS = {
         "Database": "try_query_blocking try_query_inline",
         "Session": "try_query_blocking try_query_inline",
         "Feed": "into_stream",
-        "QueuedWrite": "outcome",
+        "QueuedWrite": "is_done outcome",
     },
     "for the adapters of database libraries": {
         "Database": "serialize written_tables",
