@@ -122,7 +122,10 @@ def test_a_member_repairs_its_files_and_keeps_a_changed_one(three: list[Site]) -
     flip_bit(b.data / "damaged.db", 8191)
     b.plain("INSERT INTO t VALUES (2)", "changed.db")
     (b.data / "deleted.db").unlink()
-    b.start()
+    b.spawn()
+    eventually(lambda: "waits until you choose" in b.errors())
+    b.tool("reject", b.node)
+    b.wait()
     assert [site.sql(ROWS, name) for name in names for site in (a, b)] == [[[1]]] * 6
     (kept,) = b.data.glob("changed.db.kept-*.quorumlite")
     assert b.plain(ROWS, kept.name) == [[1], [2]]
