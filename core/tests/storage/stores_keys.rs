@@ -90,7 +90,9 @@ async fn reports_the_key(node: &Node) {
         // This polls the leader.
         node.members().await.ok()?;
         let status = node.status().ok()?;
-        status.backup_error.filter(|_| status.backup_lag_us > Some(0))
+        // That the members have different URLs may be found first.
+        let error = status.backup_error.filter(|error| !error.contains("another place"));
+        error.filter(|_| status.backup_lag_us > Some(0))
     })
     .await;
     assert!(error.starts_with("CONFIG_BACKUPS") && error.contains("backup key"), "{error}");
