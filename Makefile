@@ -24,6 +24,8 @@ SWIFT := bindings-uniffi/swift
 CONSOLE := core/http/console
 CONSOLE_TOOLS := $(CONSOLE)/node_modules/.package-lock.json
 PYTHON_FOLDERS := bindings-python docs/site examples/demo examples/mixed examples/python tests tools
+# The sources that pass strict mypy. Add each new one.
+TYPED_PYTHON := python/quorumlite/_rebuild.py
 
 library = $(TARGET)/debug/lib$(1).$(if $(filter Darwin,$(shell uname)),dylib,so)
 sources = $(shell find $(1) -name __pycache__ -prune -o -type f -print)
@@ -84,6 +86,7 @@ lint-rust: rust-build
 lint-python: $(STAMPS)/python-tools
 	$(BIN)/ruff check $(PYTHON_FOLDERS)
 	$(BIN)/ruff format --check $(PYTHON_FOLDERS)
+	cd bindings-python && $(BIN)/mypy --follow-imports=silent $(TYPED_PYTHON)
 	$(BIN)/python bindings-python/scripts/generate_sync.py --check
 	$(BIN)/python tools/codegen --check
 	$(PYTHON) docs/site/links.py
