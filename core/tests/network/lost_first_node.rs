@@ -90,12 +90,12 @@ async fn it_stops_and_keeps_its_data_if_it_learns_too_late() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_stops_neither_a_stranger_nor_a_cluster_that_has_had_members() {
+async fn a_claim_stops_neither_an_outsider_nor_a_cluster_that_has_had_members() {
     let (cluster, first) = without_first().await;
-    let stranger = Config::new(cluster.dir.path().join("stranger"))
+    let outsider = Config::new(cluster.dir.path().join("outsider"))
         .listen(&cluster.addresses[0])
         .secret("kV3x9QpL7mZt2RbN8cYw4HfJ6sDg1UeA");
-    assert_keeps_running(&Node::open(stranger).await.unwrap()).await;
+    assert_keeps_running(&Node::open(outsider).await.unwrap()).await;
 
     for node in &cluster.nodes[1..] {
         node.suspend().await.unwrap();
