@@ -85,6 +85,38 @@ def test_a_rebuilt_table_keeps_child_rows(shop: Any, tmp_path: Path) -> None:
     assert printed.split() == ["3", "50", "IntegrityError", "0"]
 
 
+def test_a_rebuilt_table_keeps_its_triggers(shop):
+    printed = shop(
+        """
+        call_command("makemigrations", "shop", verbosity=0)
+        call_command("migrate", verbosity=0)
+        from shop.models import Author, Book
+        cursor = connection.cursor()
+        cursor.execute("CREATE TABLE audit(line)")
+        cursor.execute(
+            "CREATE TRIGGER audited AFTER INSERT ON shop_book "
+            "BEGIN INSERT INTO audit VALUES (printf('%s:%d', new.title, new.author_id)); END"
+        )
+        try:
+            with connection.schema_editor() as editor:
+                editor.remove_field(Book, Book._meta.get_field("author"))
+        except DatabaseError as error:
+            print(error)
+
+        heading = models.CharField(max_length=200, db_column="heading")
+        heading.set_attributes_from_name("title")
+        with connection.schema_editor() as editor:
+            editor.alter_field(Book, Book._meta.get_field("title"), heading)
+        Author.objects.create(name="ann")
+        cursor.execute("INSERT INTO shop_book(heading, author_id, price) VALUES ('Emma', 1, 1)")
+        print(cursor.execute("SELECT line FROM audit").fetchall())
+        """
+    )
+    refusal, audit = printed.splitlines()
+    assert refusal.startswith("the trigger audited uses a column")
+    assert audit == "[('Emma:1',)]"
+
+
 def test_transactions_and_savepoints(shop: Any) -> None:
     printed = shop(
         """

@@ -142,6 +142,7 @@ def test_owners_reach_a_new_member_through_a_snapshot(members: list[Site]) -> No
     assert second.data.stat().st_uid == os.geteuid()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs leases")
 def test_a_disk_that_stalls_once_does_not_delay_later_changes(members: list[Site]) -> None:
     """The pause after a comparison depends on how long comparisons take."""

@@ -196,8 +196,8 @@ export const ErrorCode = {
   /** An option or an argument is invalid, or cannot be combined with another. */
   CONFIG_INVALID: "CONFIG_INVALID",
   /**
-   * A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
-   * for a feed with a webhook.
+   * A feed has an invalid name, table, size limit, URL or position, a consumer was opened for a
+   * feed with a webhook, or a write has renamed a table that a feed lists.
    */
   CONFIG_FEED: "CONFIG_FEED",
   /**
@@ -207,8 +207,8 @@ export const ErrorCode = {
   /** The feed does not exist, or was dropped while it was open. */
   CONFIG_FEED_UNKNOWN: "CONFIG_FEED_UNKNOWN",
   /**
-   * The feed has discarded its changes: it is `lossy` and exceeded its size limit, or a commit
-   * was damaged.
+   * The feed has discarded its changes: it is `lossy`, and exceeded its size limit or had a
+   * table renamed, or a commit was damaged.
    */
   CONFIG_FEED_LOST: "CONFIG_FEED_LOST",
   /**

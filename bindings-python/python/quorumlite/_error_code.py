@@ -149,16 +149,16 @@ class ErrorCode:
     CONFIG_INVALID: Final = "CONFIG_INVALID"
     """An option or an argument is invalid, or cannot be combined with another."""
     CONFIG_FEED: Final = "CONFIG_FEED"
-    """A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
-    for a feed with a webhook."""
+    """A feed has an invalid name, table, size limit, URL or position, a consumer was opened for
+    a feed with a webhook, or a write has renamed a table that a feed lists."""
     CONFIG_EXISTS: Final = "CONFIG_EXISTS"
     """The database or the backup file already exists, or a feed with this name has other
     options."""
     CONFIG_FEED_UNKNOWN: Final = "CONFIG_FEED_UNKNOWN"
     """The feed does not exist, or was dropped while it was open."""
     CONFIG_FEED_LOST: Final = "CONFIG_FEED_LOST"
-    """The feed has discarded its changes: it is ``lossy`` and exceeded its size limit, or a
-    commit was damaged."""
+    """The feed has discarded its changes: it is ``lossy``, and exceeded its size limit or had a
+    table renamed, or a commit was damaged."""
     CONFIG_MIGRATION: Final = "CONFIG_MIGRATION"
     """The migrations are unreadable, have a missing or duplicated version, or differ from those
     that were applied."""

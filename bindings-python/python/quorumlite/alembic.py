@@ -17,7 +17,7 @@ from alembic.util import CommandError
 from sqlalchemy import event
 from sqlalchemy.dialects.sqlite.base import SQLiteDialect
 
-from ._rebuild import statements_to_restore
+from ._rebuild import Rebuild
 
 if TYPE_CHECKING:
     from alembic.operations.batch import ApplyBatchImpl
@@ -63,8 +63,16 @@ class QuorumliteImpl(SQLiteImpl):
                 f"rebuilding {table.name} could delete rows of {child}, because foreign keys "
                 "cannot be turned off in a transaction: migrate on a connection without one"
             )
-        statements = statements_to_restore(self.connection, batch_impl)
-        self._rebuild = batch_impl.temp_table_name, statements
+        known = {index.name for index in table.indexes} | batch_impl.new_indexes.keys()
+        rebuild = Rebuild(
+            execute=self.connection.exec_driver_sql,
+            table=table.name,
+            # Alembic keeps a renamed column under its old key.
+            columns={key.lower(): column.name for key, column in batch_impl.columns.items()},
+            manages_index=known.__contains__,
+            error=CommandError,
+        )
+        self._rebuild = batch_impl.temp_table_name, rebuild.statements_to_restore()
 
     def rename_table(self, old_table_name: str, *arguments: Any, **options: Any) -> None:
         """Rename a table. If that completes a rebuild, restore its triggers and indexes."""

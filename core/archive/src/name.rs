@@ -137,7 +137,7 @@ impl fmt::Display for Name {
             }
             Kind::Segment { from, is_early } => {
                 let early = if *is_early { "-early" } else { "" };
-                write!(f, "{cluster}/log-{from}-{to}-{epoch}{early}{EXTENSION}")
+                write!(f, "{cluster}/{SEGMENT_PREFIX}{from}-{to}-{epoch}{early}{EXTENSION}")
             }
         }
     }

@@ -206,6 +206,16 @@ impl Difference<'_> {
         written
     }
 
+    /// The tables whose names have gone. A rename cannot always be told from a drop and a creation.
+    pub fn removed_tables(&self) -> impl Iterator<Item = &str> {
+        self.old_schema.iter().flat_map(|old| old.tables_missing_from(&self.map.schema))
+    }
+
+    /// The tables whose names are new.
+    pub fn added_tables(&self) -> impl Iterator<Item = &str> {
+        self.old_schema.iter().flat_map(|old| self.map.schema.tables_missing_from(old))
+    }
+
     /// Emits the net changes from `old` to `new`, in the [order](crate#order) in which they can be
     /// replayed. `wanted` chooses tables and views by their names, spelled as in the schema.
     ///

@@ -189,6 +189,12 @@ impl Schema {
         found.filter(|_| self.find(Kind::Table, key) == Some(table))
     }
 
+    /// The names of the public tables that `other` lacks.
+    pub(crate) fn tables_missing_from(&self, other: &Schema) -> impl Iterator<Item = &str> {
+        let tables = self.objects.iter().filter(|o| o.kind == Kind::Table && o.is_public);
+        tables.filter(|table| other.find(Kind::Table, &table.key).is_none()).map(|t| &*t.name)
+    }
+
     pub(crate) fn is_wanted(&self, index: usize, wanted: &dyn Fn(&str) -> bool) -> bool {
         self.objects[index].is_public && wanted(&self.objects[self.objects[index].owner].name)
     }

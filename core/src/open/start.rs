@@ -12,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 use crate::api::backup::{Scratch, log_load_warnings};
 use crate::api::http::BoundServer;
 use crate::backend::Backend;
-use crate::host::stored_cluster_id;
 use crate::ipc::protocol::{OptionDigest, Owner};
 use crate::local::LocalNode;
 use crate::server;
@@ -32,7 +31,6 @@ pub(super) async fn start(
         None => None,
     };
     let url = http.as_ref().map(|http| http.url.clone());
-    let was_new = stored_cluster_id(config.dir()).is_none();
     let had_imported = has_accepted_import(config.dir());
     let core = ClusterCore::open(config, directory, url, deadline, abandoned.cancelled()).await?;
     let node = LocalNode::weak(core.clone(), slot, config);
@@ -43,7 +41,7 @@ pub(super) async fn start(
     if has_just_imported && !core.replica.is_behind() {
         log_load_warnings(&Backend::local(node.clone())).await;
     }
-    let owner = describe(&core, &node, config, http.as_ref().map_or(0, |http| http.port), was_new);
+    let owner = describe(&core, &node, config, http.as_ref().map_or(0, |http| http.port));
     if let Some(http) = http {
         http.start(&core, &node);
     }
@@ -51,15 +49,9 @@ pub(super) async fn start(
     Ok(core)
 }
 
-fn describe(
-    core: &ClusterCore,
-    node: &LocalNode,
-    config: &Config,
-    http_port: u16,
-    was_new: bool,
-) -> Owner {
+fn describe(core: &ClusterCore, node: &LocalNode, config: &Config, http_port: u16) -> Owner {
     let identity = &core.replica.identity;
-    let digests = config.shared_digests(was_new && core.is_founder()).into_iter();
+    let digests = core.option_digests().into_iter();
     Owner {
         pid: std::process::id(),
         node_id: core.replica.node_id().to_owned(),

@@ -264,6 +264,48 @@ async fn an_outbox_waits_for_a_full_feed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_outbox_does_not_wait_for_a_write_that_exceeds_an_empty_feed() {
+    let node = standalone().await;
+    node.create_feed("small", FeedOptions { max_bytes: Some(1000), ..options() }).await.unwrap();
+    let outbox = node.outbox();
+    outbox.add("INSERT INTO t VALUES (zeroblob(2000))", ()).await.unwrap();
+    outbox.add(LARGE, ()).await.unwrap();
+    outbox.flush(Some(TEST_TIMEOUT)).await.unwrap();
+    assert_eq!(outbox.rejected().await.unwrap().len(), 1);
+    assert_eq!(integer(&node.query("SELECT sum(length(v)) FROM t", ()).await.unwrap()), 600);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_is_not_renamed_out_of_a_feed() {
+    const RENAME: &str = "ALTER TABLE t RENAME TO other";
+    let cluster = Cluster::start().await;
+    create(&cluster.nodes[0]).await;
+    for node in &cluster.nodes {
+        let effect = || node.execute("INSERT INTO effect VALUES (1)", ());
+        let (before, refused, after) = tokio::join!(effect(), node.execute(RENAME, ()), effect());
+        before.and(after).unwrap();
+        let error = refused.unwrap_err();
+        assert_eq!((error.code().as_str(), error.maybe_applied()), ("CONFIG_FEED", false));
+        assert!(error.message().contains("\"f\""), "{error}");
+        tokio::task::block_in_place(|| driver(node).execute_batch(RENAME)).unwrap_err();
+    }
+    let node = &cluster.nodes[1];
+    let altered = node.execute_batch([RENAME, "ALTER TABLE other ADD COLUMN w"]).await;
+    assert_eq!(code(altered), "CONFIG_FEED");
+    node.execute("ALTER TABLE effect RENAME TO unlisted", ()).await.unwrap();
+    node.execute_batch(["ALTER TABLE t RENAME TO archive", "CREATE TABLE t(v)"]).await.unwrap();
+
+    node.drop_feed("f").await.unwrap();
+    node.create_feed("all", FeedOptions::default()).await.unwrap();
+    node.create_feed("lossy", FeedOptions { lossy: true, ..options() }).await.unwrap();
+    node.execute(RENAME, ()).await.unwrap();
+    let feeds = node.feeds().await.unwrap();
+    assert_eq!([feeds[0].lost, feeds[1].lost], [false, true]);
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lossy_feed_beyond_its_size_limit_is_lost_and_writes_continue() {
     let node = standalone().await;
     let lossy = FeedOptions { max_bytes: Some(1000), lossy: true, ..options() };

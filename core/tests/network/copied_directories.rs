@@ -201,6 +201,24 @@ async fn copies_of_all_members_run_once_accepted_and_never_dial_the_originals() 
     tripwire.assert_untouched();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_moved_member_completes_a_rejoin_that_a_crash_has_interrupted() {
+    let cluster = production().await;
+    close(&cluster.nodes).await;
+    let staging = Staging::new();
+    for (i, method) in [Method::Snapshot, Method::Snapshot, Method::Files].into_iter().enumerate() {
+        copy(&cluster.data_dir(i), &staging.data_dir(i), method);
+    }
+    let mut nodes = open_all((0..2).map(|i| staging.with_peers(i))).await;
+    let marker = format!("{}\nvoter\n{}", "ab".repeat(16), staging.addresses[0]);
+    fs::write(staging.data_dir(2).join("quorumlite.rejoining"), marker).unwrap();
+    assert_eq!(refused(staging.alone(2)).await.code().as_str(), "CONFIG_COPIED");
+
+    nodes.push(Node::open(staging.with_peers(2)).await.unwrap());
+    assert_eq!(rows(&nodes[2]).await, 1);
+    close(&nodes).await;
+}
+
 /// Their membership keeps the address of the third original.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_a_majority_pass_on_which_addresses_to_avoid() {

@@ -118,6 +118,7 @@ fn demanding_configs(parent: &Path) -> Vec<(Config, &'static str)> {
         (config().backups(Backups::new(&store)), "backups"),
         (config().max_database_bytes(1 << 20), "max_database_bytes"),
         (config().read_leases(false), "read_leases"),
+        (config().restore(Restore::new(&store)), "restore"),
     ]
 }
 
@@ -132,10 +133,7 @@ async fn a_process_with_options_that_the_owner_lacks_is_refused() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("data");
     let _worker = Child::open(&dir);
-    let mut configs = demanding_configs(parent.path());
-    let restoring = config(&dir).timeout(Duration::from_secs(2)).restore(Restore::new("store"));
-    configs.push((restoring, "restore"));
-    for (config, option) in configs {
+    for (config, option) in demanding_configs(parent.path()) {
         assert_refused(config, option).await;
     }
 }

@@ -14,6 +14,7 @@ from .._sync.database import Database
 from . import _nodes
 from .client import DatabaseClient
 from .creation import DatabaseCreation
+from .schema import DatabaseSchemaEditor
 
 
 class DatabaseWrapper(sqlite3.DatabaseWrapper):
@@ -21,6 +22,7 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
 
     client_class = DatabaseClient
     creation_class = DatabaseCreation
+    SchemaEditorClass = DatabaseSchemaEditor
 
     def start_node(self) -> None:
         """Open the node now, so that it votes even if this server gets no requests.

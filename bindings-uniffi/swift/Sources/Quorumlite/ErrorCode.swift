@@ -143,16 +143,16 @@ public enum ErrorCode {
     public static let `busyWriteLockLost` = "BUSY_WRITE_LOCK_LOST"
     /// An option or an argument is invalid, or cannot be combined with another.
     public static let `configInvalid` = "CONFIG_INVALID"
-    /// A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
-    /// for a feed with a webhook.
+    /// A feed has an invalid name, table, size limit, URL or position, a consumer was opened
+    /// for a feed with a webhook, or a write has renamed a table that a feed lists.
     public static let `configFeed` = "CONFIG_FEED"
     /// The database or the backup file already exists, or a feed with this name has other
     /// options.
     public static let `configExists` = "CONFIG_EXISTS"
     /// The feed does not exist, or was dropped while it was open.
     public static let `configFeedUnknown` = "CONFIG_FEED_UNKNOWN"
-    /// The feed has discarded its changes: it is `lossy` and exceeded its size limit, or a
-    /// commit was damaged.
+    /// The feed has discarded its changes: it is `lossy`, and exceeded its size limit or had a
+    /// table renamed, or a commit was damaged.
     public static let `configFeedLost` = "CONFIG_FEED_LOST"
     /// The migrations are unreadable, have a missing or duplicated version, or differ from
     /// those that were applied.

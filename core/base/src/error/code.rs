@@ -375,10 +375,10 @@ error_codes! {
         /// The message names it, and says what is allowed. See `docs/reference/options.md`.
         ConfigInvalid = "CONFIG_INVALID",
 
-        /// A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
-        /// for a feed with a webhook.
+        /// A feed has an invalid name, table, size limit, URL or position, a consumer was opened for
+        /// a feed with a webhook, or a write has renamed a table that a feed lists.
         ///
-        /// Correct the argument that the message names. See `docs/guides/feeds.md`.
+        /// Correct the argument that the message names, or drop the feed. See `docs/guides/feeds.md`.
         ConfigFeed = "CONFIG_FEED",
 
         /// The database or the backup file already exists, or a feed with this name has other
@@ -392,8 +392,8 @@ error_codes! {
         /// Create it, and open it again.
         ConfigFeedUnknown = "CONFIG_FEED_UNKNOWN",
 
-        /// The feed has discarded its changes: it is `lossy` and exceeded its size limit, or a
-        /// commit was damaged.
+        /// The feed has discarded its changes: it is `lossy`, and exceeded its size limit or had a
+        /// table renamed, or a commit was damaged.
         ///
         /// Drop it and create it with a snapshot. See `docs/guides/feeds.md#the-size-limit`.
         ConfigFeedLost = "CONFIG_FEED_LOST",

@@ -77,9 +77,11 @@ impl Rejoin {
         }
     }
 
-    /// Completes the changes to the files that an interrupted rejoin has begun.
-    pub(crate) async fn resume(&self) -> Result<()> {
-        self.blocking(Rejoin::prepare).await
+    /// Completes the changes to the files that an interrupted rejoin has begun. Returns the
+    /// addresses of the members that it has found.
+    pub(crate) async fn resume(&self) -> Result<BTreeSet<String>> {
+        self.blocking(Rejoin::prepare).await?;
+        Ok(self.marker().into_iter().flat_map(|marker| marker.addresses).collect())
     }
 
     /// Calls `start`. If that finds damage, or the directory is a copy that must rejoin, calls it on

@@ -48,7 +48,8 @@ pub(crate) struct Relocation {
 }
 
 impl Relocation {
-    /// Decides which addresses `identity` avoids. `address` is where the node listens.
+    /// Decides which addresses `identity` avoids. `address` is where the node listens, and
+    /// `rejoining` has the members that an interrupted rejoin has found.
     ///
     /// # Errors
     /// `CONFIG_COPIED` for a copy at a new address that can reach no member; disk errors.
@@ -56,6 +57,7 @@ impl Relocation {
         identity: &Arc<Identity>,
         config: &Config,
         address: Option<&str>,
+        rejoining: &BTreeSet<String>,
     ) -> Result<Relocation> {
         let dir = identity.path()?;
         let has_dialled_out = config.is_dial_out() && dir.join(DIAL_OUT_MARKER).exists();
@@ -105,7 +107,8 @@ impl Relocation {
         let votes_alone = |m: &MemberEntry| (m.role == Role::Voter) == (m.node_id == me);
         let is_only_voter = found.members.iter().all(votes_alone);
         found.must_rejoin = is_copy && address.is_some() && !is_only_voter;
-        if is_copy && found.is_isolated && (is_only_voter || seeds.is_empty()) {
+        let is_stranded = is_copy && found.is_isolated && (is_only_voter || seeds.is_empty());
+        if is_stranded && !names_any(&seeds, rejoining).await {
             return Err(found.explain(found.copied()));
         }
         // The cluster may have gained its other voters since the copy was made.

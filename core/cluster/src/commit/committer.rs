@@ -166,14 +166,15 @@ impl Committer {
         let feeds = self.replica.consensus.system_database().feeds_of(&change.database);
         let may_fill_feed =
             change.state.is_some() && feeds.iter().any(|feed| feed.refuses(FEED_MARGIN_BYTES));
+        let changes_header = change.state.is_some() && change.changes_header();
+        let may_leave_feed = changes_header && feeds.iter().any(|feed| !feed.tables.is_empty());
         let is_conditional = is_fenced_out
             || may_fill_feed
+            || may_leave_feed
             || !commit.conditions.is_empty()
             || receipts.receipts.iter().any(Receipt::has_conditions);
-        let keeps_lock = commit.keeps_lock
-            || change.is_chunk
-            || change.chunks > 0
-            || (change.state.is_some() && change.changes_header());
+        let keeps_lock =
+            commit.keeps_lock || change.is_chunk || change.chunks > 0 || changes_header;
         Ok(Pending {
             change,
             fence: commit.fence,

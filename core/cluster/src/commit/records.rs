@@ -2,8 +2,9 @@
 //! gate of their database.
 //!
 //! Records that do not fit into the entry of their commit go ahead in entries of their own. A commit
-//! whose records do not fit into a feed is refused, unless that is lossy. Damaged pages make the
-//! feeds lost, so that the database can still be repaired.
+//! whose records do not fit into a feed is refused, unless that is lossy, and so is one that renames
+//! a table out of a feed. Damaged pages make the feeds lost, so that the database can still be
+//! repaired.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::random::random_u64;
 use quorumlite_base::sync::Mutex;
-use quorumlite_changes::{RecordWriter, TableMap};
+use quorumlite_changes::{Difference, RecordWriter, TableMap};
 use quorumlite_consensus::{not_ready, with_callback};
 use quorumlite_pages::proto::{CHUNK_BYTES, Change};
 use quorumlite_pages::store::Store;
@@ -67,7 +68,7 @@ struct Recorder<'a> {
     bytes: usize,
     /// The records may take a feed that is not lossy beyond its limit.
     may_exceed: bool,
-    /// Why the commit cannot be appended: staging has failed, or a feed is full.
+    /// Why the commit cannot be appended: staging has failed, or a feed refuses it.
     fault: Option<Error>,
 }
 
@@ -88,7 +89,7 @@ impl RecordDeriver {
     /// no feed refuses them.
     ///
     /// # Errors
-    /// `BUSY_FEED_FULL`, or a fault of this leader.
+    /// `BUSY_FEED_FULL`; `CONFIG_FEED` for a renamed table; a fault of this leader.
     pub(super) async fn derive(
         self: &Arc<Self>,
         term: u64,
@@ -126,6 +127,10 @@ impl RecordDeriver {
             let each = |old: &mut dyn Pages, new: &mut dyn Pages, written: &BTreeSet<u32>| {
                 let scanned = map.take().map_or_else(|| TableMap::scan(old), Ok)?;
                 let difference = map.insert(scanned).advance(new, written)?;
+                // A load replaces the tables, whatever they are called.
+                if !first.result().is_independent() {
+                    recorder.check_renames(&difference)?;
+                }
                 let repeats =
                     InjectedBug::RepeatChange.is_active() && last.version.is_multiple_of(8);
                 let count = recorder.feeds.len();
@@ -304,6 +309,14 @@ fn undo(
     Some(map)
 }
 
+/// A table of `feed` that has gone without a successor in it, and a new one that it does not list.
+fn possible_rename<'a>(difference: &'a Difference, feed: &FeedState) -> Option<(&'a str, &'a str)> {
+    let successors = difference.added_tables().filter(|table| feed.has_table(table)).count();
+    let from = difference.removed_tables().filter(|table| feed.has_table(table)).nth(successors)?;
+    let to = difference.added_tables().find(|table| !feed.has_table(table))?;
+    Some((from, to))
+}
+
 fn has_news(end: RecordsEnd) -> bool {
     end.is_lost || end.last >= end.first
 }
@@ -325,6 +338,20 @@ impl<'a> Recorder<'a> {
         Recorder { feeds, stage, bytes: 0, may_exceed: false, fault: None }
     }
 
+    /// Fails if a feed would miss the later changes to a renamed table. A lossy one is lost instead.
+    fn check_renames(&mut self, difference: &Difference<'_>) -> Result<()> {
+        for recording in &mut self.feeds {
+            let feed = &recording.feed;
+            let Some((from, to)) = possible_rename(difference, feed) else { continue };
+            if !feed.lossy {
+                let refusal = feeds::would_miss(&feed.name, from, to);
+                return Err(self.fault.insert(refusal).clone());
+            }
+            recording.lose();
+        }
+        Ok(())
+    }
+
     /// Adds a commit of `database` to the feed `at`. `derive` gets the choice of tables, and a sink
     /// for their changes.
     fn record(
@@ -339,10 +366,8 @@ impl<'a> Recorder<'a> {
         if self.feeds[at].end.is_lost {
             return Ok(());
         }
-        let tables = self.feeds[at].feed.tables.clone();
-        let wanted = |name: &str| {
-            tables.is_empty() || tables.iter().any(|table| table.eq_ignore_ascii_case(name))
-        };
+        let feed = self.feeds[at].feed.clone();
+        let wanted = |name: &str| feed.has_table(name);
         let derived = derive(&wanted, &mut |change| match self.feeds[at].writer.push(&change) {
             Some(record) => self.add(at, database, &record, false),
             None => Ok(()),
@@ -373,7 +398,9 @@ impl<'a> Recorder<'a> {
                  consumer catch up, write less at once, or drop the feed",
                 feed.max_bytes, feed.bytes
             );
-            return Err(self.fault.insert(feeds::full(&feed.name, &reason)).clone());
+            let may_fit_later = added <= feed.max_bytes;
+            let refusal = feeds::full(&feed.name, &reason).with_retryable(may_fit_later);
+            return Err(self.fault.insert(refusal).clone());
         }
         for (part, changes) in (0..).zip(record.chunks(PART_BYTES)) {
             if self.bytes >= CHUNK_BYTES {

@@ -29,7 +29,7 @@ use crate::config::Config;
 use crate::databases::Databases;
 use crate::devices::Tokens;
 use crate::devices::outbox::Outbox;
-use crate::directory::{DataDirectory, sign_out};
+use crate::directory::{DataDirectory, StoredIdentity, sign_out};
 use crate::dispatch::{Dispatcher, Services};
 use crate::health::observer::Observer;
 use crate::health::status::Reporter;
@@ -82,10 +82,12 @@ pub struct ClusterCore {
 }
 
 /// How the node was opened.
+#[derive(Clone)]
 struct Opening {
-    /// See [`Config::shared_digests`].
-    options: Vec<(&'static str, Vec<u8>)>,
-    is_takeover: bool,
+    /// As the caller has passed it.
+    config: Config,
+    /// The directory belonged to no cluster.
+    was_new: bool,
     restored: Option<Restored>,
 }
 
@@ -102,6 +104,9 @@ impl ClusterCore {
         abandoned: impl Future<Output = ()>,
     ) -> Result<Arc<ClusterCore>> {
         quorumlite_sqlite::initialize()?;
+        let stored = StoredIdentity::read(directory.path()).ok().flatten();
+        let was_new = stored.is_none_or(|identity| identity.cluster_id.is_none());
+        let opening = Opening { config: config.clone(), was_new, restored: None };
         let mut config = config.clone();
         let waiting_since = env::now();
         refuse_if_claimed(&directory, &config, Arc::new(Dispatcher::default())).await?;
@@ -127,7 +132,8 @@ impl ClusterCore {
             let shared = directory.clone();
             let url = http_url.clone();
             let store = archive.clone();
-            match Self::start(config, shared, url, store, None, extended(), abandoned.as_mut())
+            let opening = opening.clone();
+            match Self::start(config, shared, url, store, opening, extended(), abandoned.as_mut())
                 .await
             {
                 Err(e) if e.code() == ErrorCode::ConfigRestore => {
@@ -145,7 +151,8 @@ impl ClusterCore {
         let deadline = extended();
         let mut config = config.clone();
         config.restore = None;
-        Self::start(&config, directory, http_url, archive, restored, deadline, abandoned).await
+        let opening = Opening { restored, ..opening };
+        Self::start(&config, directory, http_url, archive, opening, deadline, abandoned).await
     }
 
     /// Transfers leadership, and closes all sockets to other nodes until [`ClusterCore::resume`].
@@ -176,6 +183,11 @@ impl ClusterCore {
     /// Whether this node created its cluster.
     pub fn is_founder(&self) -> bool {
         self.replica.identity.is_bootstrap_node()
+    }
+
+    /// The [`Config::shared_digests`] of the options with which this node runs.
+    pub fn option_digests(&self) -> Vec<(&'static str, Vec<u8>)> {
+        self.opening.config.shared_digests(self.opening.was_new && self.is_founder())
     }
 
     /// The port on which other nodes connect, or 0.
@@ -243,9 +255,9 @@ impl ClusterCore {
     /// # Errors
     /// `CONFIG_IN_USE` if an option would be ignored.
     pub fn check_same(&self, config: &Config) -> Result<()> {
-        let mut unmet = config.unmet_options(&self.opening.options);
+        let mut unmet = config.unmet_options(&self.option_digests());
         // The addresses were compared when this process became a client.
-        if self.opening.is_takeover || config.takeover.is_some() {
+        if self.opening.config.takeover.is_some() || config.takeover.is_some() {
             unmet.retain(|option| !config.is_seed(option));
         }
         if config.node_id.as_deref().is_some_and(|id| id != self.replica.node_id()) {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
-use quorumlite_archive::Restored;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::events::Events;
 use quorumlite_consensus::{Consensus, Options, Timing};
@@ -73,7 +72,7 @@ impl ClusterCore {
         directory: Arc<DataDirectory>,
         http_url: Option<String>,
         archive: Option<Destination>,
-        restored: Option<Restored>,
+        opening: Opening,
         deadline: Instant,
         mut abandoned: Pin<&mut impl Future<Output = ()>>,
     ) -> Result<Arc<ClusterCore>> {
@@ -88,10 +87,10 @@ impl ClusterCore {
         let events = Events::default();
         let rejoin = Rejoin::new(directory.path(), &identity, config);
         let started = async {
-            rejoin.resume().await?;
+            let rejoining = rejoin.resume().await?;
             // Raft dials the stored addresses and votes as soon as it has started.
             let address = network.address.as_deref();
-            let relocation = Relocation::inspect(&identity, config, address).await?;
+            let relocation = Relocation::inspect(&identity, config, address, &rejoining).await?;
             let start = || start_consensus(config, &directory, &identity, &network, &events);
             let client = &network.client;
             let started = rejoin.start(start, &relocation, client, deadline, abandoned.as_mut());
@@ -117,7 +116,7 @@ impl ClusterCore {
             replica.memory().session_index.store(0, Ordering::Release);
         }
         let services = create_services(config, replica, http_url, pool, request_ids, &events);
-        let node = Starting::new(config, services, tls, &events, restored);
+        let node = Starting::new(config, services, tls, &events, opening);
         dispatcher.connect(Arc::downgrade(&node.core.services));
 
         let enter = Box::pin(node.enter_cluster(&entry_options, deadline, abandoned));
@@ -202,7 +201,7 @@ impl Starting {
         services: Arc<Services>,
         tls: Option<Arc<Tls>>,
         events: &Events,
-        restored: Option<Restored>,
+        opening: Opening,
     ) -> Starting {
         let Services { replica, consensus, peers, reads, writes, databases, .. } = &*services;
         let Services { membership, backups, .. } = &*services;
@@ -226,11 +225,6 @@ impl Starting {
             upgrade,
             replica: replica.clone(),
         });
-        let opening = Opening {
-            options: config.shared_digests(false),
-            is_takeover: config.takeover.is_some(),
-            restored,
-        };
         let core = Arc::new(ClusterCore {
             reads: reads.clone(),
             writes: writes.clone(),

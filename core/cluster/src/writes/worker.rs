@@ -347,7 +347,7 @@ fn ending_of(error: Error) -> Ending {
         _ if error.has_cause(ConflictCause::StaleBase) => Ending::Retry(error),
         _ if error.has_cause(ConflictCause::SnapshotLost) => Ending::Retry(error),
         // Other writes may fit, and one that acknowledges must not fail with them.
-        (ErrorCode::BusyFeedFull, _) => Ending::Rejects(error),
+        (ErrorCode::BusyFeedFull | ErrorCode::ConfigFeed, _) => Ending::Rejects(error),
         (ErrorCode::DatabaseReplaced, _) | (_, ErrorKind::Busy) => Ending::Retry(error),
         // A write that deletes data may fit without the others.
         (ErrorCode::SQLITE_FULL, ErrorKind::Sql) => Ending::Blames(error),

@@ -128,9 +128,9 @@ pub fn unknown(name: &str) -> Error {
 /// The error for a feed that has a gap.
 pub fn lost(name: &str) -> Error {
     let message = format!(
-        "the feed {name:?} is lost because its unacknowledged changes exceeded max_bytes, or those \
-         of a commit could not be read. To start again, call drop_feed(), and then create_feed() \
-         with a snapshot"
+        "the feed {name:?} is lost because its unacknowledged changes exceeded max_bytes, one of its \
+         tables was renamed, or the changes of a commit could not be read. To start again, call \
+         drop_feed(), and then create_feed() with a snapshot"
     );
     Error::new(ErrorCode::ConfigFeedLost, message)
 }
@@ -140,6 +140,15 @@ pub fn lost(name: &str) -> Error {
 pub fn full(name: &str, reason: &str) -> Error {
     let message = format!("the write was not applied, because the feed {name:?} {reason}");
     Error::new(ErrorCode::BusyFeedFull, message)
+}
+
+/// The error for a commit that may rename the table `from` of the feed `name` to one that it lacks.
+pub fn would_miss(name: &str, from: &str, to: &str) -> Error {
+    invalid(format!(
+        "the write was not applied, because the feed {name:?} follows the table {from} by its \
+         name, and would miss the changes to {to}, which seems to replace it: drop the feed first, \
+         or if they are unrelated, drop {from} in a transaction of its own"
+    ))
 }
 
 /// The error for wrong options or positions.

@@ -11,7 +11,7 @@ pub(crate) mod store;
 
 pub use actions::{
     acknowledge, conflict, create, drop, full, full_name, invalid, lock_name, lost, resume,
-    short_name, unknown,
+    short_name, unknown, would_miss,
 };
 pub use state::FeedState;
 pub use store::{RECORD_OVERHEAD, Record};

@@ -58,6 +58,11 @@ impl FeedState {
         }
     }
 
+    /// Whether it records the changes of the table `name`.
+    pub fn has_table(&self, name: &str) -> bool {
+        self.tables.is_empty() || self.tables.iter().any(|table| table.eq_ignore_ascii_case(name))
+    }
+
     /// Whether it refuses a commit whose records have this many `bytes`.
     pub fn refuses(&self, bytes: u64) -> bool {
         !self.lossy && self.bytes + bytes > self.max_bytes

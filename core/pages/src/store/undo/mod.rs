@@ -200,8 +200,8 @@ impl Undo {
         let copy = self.copies.find(change.base_version);
         let advice = match &copy {
             Some(copy) => format!("To undo that, run: {}", self.places.load_command(copy, name)),
-            None => "This machine has no copy of its last version: use a backup, or in a cluster \
-                     another machine's copy"
+            None => "If that was a mistake, restore a backup or another machine's copy: this \
+                     machine has no copy of the earlier version"
                 .to_owned(),
         };
         tracing::warn!(target: FILES_TARGET, "the database {name:?} was {verb}{when}. {advice}");

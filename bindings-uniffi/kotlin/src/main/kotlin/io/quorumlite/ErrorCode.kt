@@ -198,8 +198,8 @@ public object ErrorCode {
     /** An option or an argument is invalid, or cannot be combined with another. */
     public const val CONFIG_INVALID: String = "CONFIG_INVALID"
     /**
-     * A feed has an invalid name, table, size limit, URL or position, or a consumer was opened
-     * for a feed with a webhook.
+     * A feed has an invalid name, table, size limit, URL or position, a consumer was opened for
+     * a feed with a webhook, or a write has renamed a table that a feed lists.
      */
     public const val CONFIG_FEED: String = "CONFIG_FEED"
     /**
@@ -210,8 +210,8 @@ public object ErrorCode {
     /** The feed does not exist, or was dropped while it was open. */
     public const val CONFIG_FEED_UNKNOWN: String = "CONFIG_FEED_UNKNOWN"
     /**
-     * The feed has discarded its changes: it is `lossy` and exceeded its size limit, or a
-     * commit was damaged.
+     * The feed has discarded its changes: it is `lossy`, and exceeded its size limit or had a
+     * table renamed, or a commit was damaged.
      */
     public const val CONFIG_FEED_LOST: String = "CONFIG_FEED_LOST"
     /**
