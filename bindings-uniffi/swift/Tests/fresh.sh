@@ -47,6 +47,7 @@ run sh -ec 'guide=$1; . "$2"; cluster stdbuf -oL "$3"' sh "$guide" "$package/../
 echo "== the fragments, in a process that ends without shutdown"
 {
     cat <<'SWIFT'
+import Foundation
 import Quorumlite
 
 // As if the application had an SQLite of its own: the node must neither collide with it nor call it.

@@ -15,6 +15,7 @@ internal import QuorumliteFFI
 ///
 /// // Each member has its own `listen` address, and the same `peers` and `secret`.
 /// let peers = ["10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001"]
+/// let secret = ProcessInfo.processInfo.environment["DB_SECRET"]
 /// let member = try await Quorumlite.open(
 ///     Config(directory: "data/n1", listen: peers[0], peers: peers, secret: secret))
 /// ```

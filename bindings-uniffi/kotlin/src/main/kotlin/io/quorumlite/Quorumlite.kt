@@ -21,6 +21,7 @@ public object Quorumlite {
      *
      * // Each member has its own `listen` address, and the same `peers` and `secret`.
      * val peers = listOf("10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.3:7001")
+     * val secret = System.getenv("DB_SECRET")
      * val member = Quorumlite.open(Config("data/n1", listen = peers[0], peers = peers, secret = secret))
      * ```
      *
