@@ -10,8 +10,14 @@ use serde_json::Value;
 use crate::error::ApiError;
 use crate::flags::Flags;
 
+/// Parsed values take many times the memory of their text.
+const MAX_BYTES: usize = 1 << 20;
+
 /// Parses a request body of any content type. An empty body counts as `{}`.
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    if body.len() > MAX_BYTES {
+        return Err(ApiError::bad_request("the body of this route may have at most 1 MiB"));
+    }
     let body: &[u8] = if body.is_empty() { b"{}" } else { body };
     serde_json::from_slice(body).map_err(|e| ApiError::bad_request(format!("invalid body: {e}")))
 }

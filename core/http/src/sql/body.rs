@@ -2,8 +2,6 @@
 //!
 //! Values are read from their JSON text, because that alone distinguishes INTEGER from REAL.
 
-use std::collections::BTreeMap;
-
 use axum::body::Bytes;
 use axum::extract::rejection::BytesRejection;
 use axum::extract::{FromRequest, Request};
@@ -11,8 +9,9 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, Method};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorumlite::Value;
-use serde_json::value::RawValue;
+use serde::Deserialize;
 
+use super::items::{each_item, each_member, invalid_json};
 use super::parameters::Arguments;
 use super::values::Encoder;
 use crate::error::ApiError;
@@ -20,6 +19,12 @@ use crate::flags::Flags;
 
 /// The most statements in a request. A parsed statement is much larger than its shortest text.
 pub(super) const MAX_STATEMENTS: usize = 1_000_000;
+/// SQLite's limit for one statement (<https://www.sqlite.org/limits.html#max_variable_number>).
+const MAX_PARAMETERS: usize = 32_766;
+/// The most values of a request that no parameter can take. Fewer are the error of their statement.
+const MAX_SPARE_VALUES: usize = 250_000;
+/// The most named values of one element.
+const MAX_NAMES: usize = 250_000;
 
 /// The body of a SQL request, and its `Idempotency-Key` header.
 pub struct Input {
@@ -77,40 +82,66 @@ fn is_plain_text(content_type: &HeaderValue) -> bool {
 impl Source {
     /// With the URL's flag `exact`, a value may be tagged with its type, as in `{"integer":"1"}`.
     /// A string is TEXT, except that rqlite's conversions make one such as `x'00ff'` a BLOB.
-    pub fn parse(&self, encoder: Encoder) -> Result<Vec<Element>, ApiError> {
+    ///
+    /// An element is parsed when it is needed, since it takes far more memory than its text.
+    pub fn parse(
+        &self,
+        encoder: Encoder,
+    ) -> Result<impl ExactSizeIterator<Item = Result<Element, ApiError>>, ApiError> {
         let text = std::str::from_utf8(&self.bytes)
             .map_err(|_| ApiError::bad_request("the body is not UTF-8"))?;
+        let mut elements = Vec::new();
         if self.is_text {
-            return Ok(vec![Element { sql: text.to_owned(), arguments: Arguments::default() }]);
+            elements.push(text);
+        } else {
+            each_item(text, |json| {
+                elements.push(json);
+                if elements.len() > MAX_STATEMENTS { Err(too_large()) } else { Ok(()) }
+            })?;
         }
-        let elements: Vec<&RawValue> = serde_json::from_str(text).map_err(invalid_json)?;
-        if elements.len() > MAX_STATEMENTS {
-            return Err(too_large());
-        }
-        elements.into_iter().map(|json| element(json.get(), encoder)).collect()
+        let mut spare = MAX_SPARE_VALUES;
+        Ok(elements.into_iter().map(move |text| {
+            if self.is_text {
+                Ok(Element { sql: text.to_owned(), arguments: Arguments::default() })
+            } else {
+                element(text, encoder, &mut spare)
+            }
+        }))
     }
 }
 
-fn element(json: &str, encoder: Encoder) -> Result<Element, ApiError> {
+/// Each positional value that the SQL has no room for is subtracted from `spare`.
+fn element(json: &str, encoder: Encoder, spare: &mut usize) -> Result<Element, ApiError> {
     let mut arguments = Arguments::default();
     if !json.starts_with('[') {
         return Ok(Element { sql: string(json)?, arguments });
     }
-    let items: Vec<&RawValue> = serde_json::from_str(json).map_err(invalid_json)?;
-    let mut items = items.into_iter().map(RawValue::get);
-    let sql = string(items.next().ok_or_else(|| ApiError::bad_request("an element has no SQL"))?)?;
-    for item in items {
-        if !item.starts_with('{') || (encoder.exact && tagged(item).is_some()) {
+    let mut sql = None;
+    let mut room = 0;
+    each_item(json, |item| {
+        if sql.is_none() {
+            room = most_parameters(sql.insert(string(item)?));
+        } else if !item.starts_with('{') || (encoder.exact && tagged(item).is_some()) {
+            if arguments.positional.len() >= room {
+                *spare = spare.checked_sub(1).ok_or_else(too_many_values)?;
+            }
             arguments.positional.push_back(value(item, encoder)?);
-            continue;
+        } else {
+            each_member(item, |name, json| {
+                arguments.named.insert(name, value(json, encoder)?);
+                if arguments.named.len() > MAX_NAMES { Err(too_large()) } else { Ok(()) }
+            })?;
         }
-        let named: BTreeMap<String, &RawValue> =
-            serde_json::from_str(item).map_err(invalid_json)?;
-        for (name, json) in named {
-            arguments.named.insert(name, value(json.get(), encoder)?);
-        }
-    }
+        Ok(())
+    })?;
+    let sql = sql.ok_or_else(|| ApiError::bad_request("an element has no SQL"))?;
     Ok(Element { sql, arguments })
+}
+
+/// An upper bound on the parameters that are written in `sql`. Each takes a mark and a separator.
+fn most_parameters(sql: &str) -> usize {
+    let statements = 1 + sql.bytes().filter(|byte| *byte == b';').count();
+    sql.len().div_ceil(2).min(statements.saturating_mul(MAX_PARAMETERS))
 }
 
 fn value(json: &str, Encoder { exact, as_rqlite, .. }: Encoder) -> Result<Value, ApiError> {
@@ -124,21 +155,29 @@ fn value(json: &str, Encoder { exact, as_rqlite, .. }: Encoder) -> Result<Value,
             Some(blob.map_or(Value::Text(text), Value::Blob))
         }
         [b'[', ..] => serde_json::from_str(json).ok().map(Value::Blob),
-        [b'{', ..] => tagged(json).filter(|_| exact).and_then(|(tag, text)| match tag {
-            "integer" => text.parse().ok().map(Value::Integer),
-            "real" => text.parse().ok().filter(|real: &f64| !real.is_nan()).map(Value::Real),
-            _ => BASE64_STANDARD.decode(text).ok().map(Value::Blob),
+        [b'{', ..] => tagged(json).filter(|_| exact).and_then(|tagged| match tagged {
+            Tagged::Integer(text) => text.parse().ok().map(Value::Integer),
+            Tagged::Real(text) => {
+                text.parse().ok().filter(|real: &f64| !real.is_nan()).map(Value::Real)
+            }
+            Tagged::Blob(text) => BASE64_STANDARD.decode(text).ok().map(Value::Blob),
         }),
         _ => json.parse().map(Value::Integer).or_else(|_| json.parse().map(Value::Real)).ok(),
     };
     value.ok_or_else(|| ApiError::bad_request(format!("unsupported parameter value {json:.60}")))
 }
 
-/// The two strings of an object such as `{"integer":"1"}`.
-fn tagged(json: &str) -> Option<(&str, String)> {
-    let mut members: BTreeMap<&str, String> = serde_json::from_str(json).ok()?;
-    let (tag, text) = members.pop_first()?;
-    (members.is_empty() && matches!(tag, "integer" | "real" | "blob")).then_some((tag, text))
+/// An object such as `{"integer":"1"}`.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Tagged {
+    Integer(String),
+    Real(String),
+    Blob(String),
+}
+
+fn tagged(json: &str) -> Option<Tagged> {
+    serde_json::from_str(json).ok()
 }
 
 /// The bytes of a text such as `x'00ff'`.
@@ -152,8 +191,11 @@ fn string(json: &str) -> Result<String, ApiError> {
     serde_json::from_str(json).map_err(invalid_json)
 }
 
-fn invalid_json(error: serde_json::Error) -> ApiError {
-    ApiError::bad_request(format!("invalid JSON body: {error}"))
+fn too_many_values() -> ApiError {
+    ApiError::bad_request(format!(
+        "the request has far more values than parameters: give one value for each, and at most \
+         {MAX_PARAMETERS} for a statement"
+    ))
 }
 
 pub(super) fn too_large() -> ApiError {

@@ -7,6 +7,7 @@ mod body;
 mod dates;
 #[cfg(test)]
 mod fuzz;
+mod items;
 mod options;
 mod output;
 mod parameters;
@@ -69,7 +70,8 @@ pub async fn rewrite(flags: Flags, input: Input) -> Result<Response, ApiError> {
     }
     offload(source.bytes.len(), move || {
         let mut json = br#"{"results":["#.to_vec();
-        for (i, element) in source.parse(Encoder::default())?.iter().enumerate() {
+        for (i, element) in source.parse(Encoder::default())?.enumerate() {
+            let element = element?;
             if i > 0 {
                 json.push(b',');
             }
@@ -100,7 +102,7 @@ async fn serve(
     // rqlite's clients send an empty list to wait for earlier queued writes.
     let may_be_empty = options.queue && flags.has("wait");
     let plan = offload(source.bytes.len(), move || match source.parse(encoder)? {
-        elements if elements.is_empty() && !may_be_empty => {
+        elements if elements.len() == 0 && !may_be_empty => {
             Err(ApiError::bad_request("no statements"))
         }
         elements => Plan::new(elements, endpoint == Endpoint::Query),

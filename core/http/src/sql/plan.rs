@@ -48,10 +48,14 @@ pub(super) struct Plan {
 
 impl Plan {
     /// With `read_only`, every statement is classified as a read.
-    pub fn new(elements: Vec<Element>, read_only: bool) -> Result<Plan, ApiError> {
+    pub fn new(
+        elements: impl ExactSizeIterator<Item = Result<Element, ApiError>>,
+        read_only: bool,
+    ) -> Result<Plan, ApiError> {
         let mut plan = Plan { steps: Vec::with_capacity(elements.len()), refusal: None };
         let mut bytes = 0;
-        for Element { sql, mut arguments } in elements {
+        for element in elements {
+            let Element { sql, mut arguments } = element?;
             let mut rest = sql.as_str();
             let mut is_last = sql.is_empty();
             while !is_last {
