@@ -5,7 +5,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
@@ -90,3 +90,25 @@ def test_many_values_are_accepted_if_they_have_parameters(tmp_path: Path) -> Non
         assert "error" in reply["results"][-1]
         _, reply = post(address, "/db/query", '["SELECT count(*) FROM t"]')
         assert reply["results"][0]["values"] == [[300_000]]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("databases", [0, 60])
+def test_slow_readers_leave_room_for_the_application(tmp_path: Path, databases: int) -> None:
+    endless = "WITH RECURSIVE s(i) AS (VALUES (1) UNION ALL SELECT 1 FROM s) "
+    body = json.dumps([endless + "SELECT hex(zeroblob(20000)) FROM s"])
+    chosen = [f"d{number}" for number in range(databases)] or ["main"]
+    with serve(tmp_path, databases) as (child, address), ExitStack() as readers:
+        assert child.stdin is not None
+        assert child.stdout is not None
+        clients = []
+        for number in range(200):
+            http = readers.enter_context(closing(HTTPConnection(address, timeout=120)))
+            # No reader uses the last of several databases.
+            name = chosen[number % max(databases - 1, 1)]
+            http.request("POST", f"/db/query?db={name}&timeout=5s", body)
+            clients.append(http)
+        responses = [readers.enter_context(http.getresponse()) for http in clients]
+        print(chosen[-1], file=child.stdin, flush=True)
+        assert child.stdout.readline() == "1\n"
+        assert {response.status for response in responses} == {200, 503}

@@ -81,6 +81,8 @@ pub struct Pool {
     remote_queries_by_database: PerDatabase<Semaphore>,
     pub turns: Turns,
     transaction_descriptors: Descriptors,
+    /// Half of those, because a client that reads slowly keeps its stream open.
+    http_descriptors: Descriptors,
     single_write_descriptors: Descriptors,
     query_descriptors: Descriptors,
     calls: Arc<Queue>,
@@ -107,6 +109,7 @@ impl Pool {
         let queries = Arc::new(Semaphore::new(2 * max_queries));
         let idle = Mutex::new(Some(Cache::new(max_cache_bytes as usize, 2 * max_queries)));
         let quick = [const { AtomicU64::new(0) }; _];
+        let transactions = Descriptors::new("transactions and streams", TRANSACTION_SHARE);
         Arc::new(Pool {
             mount,
             idle,
@@ -117,10 +120,8 @@ impl Pool {
             remote_queries: Arc::new(Semaphore::new(max_queries)),
             remote_queries_by_database: PerDatabase::default(),
             turns: Turns::default(),
-            transaction_descriptors: Descriptors::new(
-                "transactions and streams",
-                TRANSACTION_SHARE,
-            ),
+            http_descriptors: transactions.half("transactions and streams from HTTP"),
+            transaction_descriptors: transactions,
             single_write_descriptors: Descriptors::new("writes", SINGLE_WRITE_SHARE),
             query_descriptors: Descriptors::new("reads", QUERY_SHARE),
             calls: Arc::new(Queue::new(MAX_CALLS)),
@@ -159,10 +160,18 @@ impl Pool {
     pub async fn admit_transaction(
         &self,
         database: &str,
+        origin: Origin,
         patience: Patience,
     ) -> Result<DescriptorPermit> {
         let count = self.connection_descriptors();
-        self.transaction_descriptors.admit_connection(database, count, patience).await
+        let half = match origin {
+            Origin::Http => {
+                Some(self.http_descriptors.admit_connection(database, count, patience).await?)
+            }
+            Origin::Application | Origin::Device => None,
+        };
+        let permit = self.transaction_descriptors.admit_connection(database, count, patience);
+        Ok(permit.await?.within(half))
     }
 
     /// Waits for the right to run one call of a transaction, a session or a stream on a thread.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::{Patience, Permit, Turn, database_locked};
+use quorumlite_sqlite::{Origin, Patience, Permit, Turn, database_locked};
 
 use super::options::TransactionMode;
 use super::state::State;
@@ -36,11 +36,14 @@ impl State {
         let patience = Patience::while_moving(node.timeout(self.options.timeout));
         let turn = if self.takes_lock(intent) { Some(self.wait_for_turn().await?) } else { None };
         let has_descriptors = self.descriptors.is_some();
+        // Other writers wait for the holder of a turn, so it must not wait for slow readers. HTTP
+        // sends nothing within a transaction that writes, so it is no slow reader itself.
+        let origin = if turn.is_some() { Origin::Application } else { sql.origin };
         let admission = async {
             let descriptors = if has_descriptors {
                 None
             } else {
-                Some(sql.pool.admit_transaction(&sql.database, patience).await?)
+                Some(sql.pool.admit_transaction(&sql.database, origin, patience).await?)
             };
             Ok((descriptors, sql.pool.admit_call(patience).await?))
         };

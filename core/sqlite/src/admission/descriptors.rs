@@ -21,6 +21,7 @@ pub(crate) struct Descriptors {
     /// The kind of work, in the plural.
     kind: &'static str,
     size: usize,
+    max_connections: usize,
     all: Arc<Queue>,
     /// The connections of each database, which may not take the whole share.
     connections: PerDatabase<Queue>,
@@ -34,15 +35,32 @@ pub struct DescriptorPermit {
     _in_database: Option<Permit>,
     _own: Option<Permit>,
     _files: Option<Arc<Option<Permit>>>,
+    _in_half: Option<Box<DescriptorPermit>>,
+}
+
+impl DescriptorPermit {
+    /// Also holds the permit of a [half](Descriptors::half) of the share.
+    pub(crate) fn within(self, half: Option<DescriptorPermit>) -> DescriptorPermit {
+        DescriptorPermit { _in_half: half.map(Box::new), ..self }
+    }
 }
 
 impl Descriptors {
     /// Gives this `kind` of work that `percent` of the budget.
     pub(crate) fn new(kind: &'static str, percent: usize) -> Descriptors {
-        let size = budget::share(percent).max(MIN_SHARE);
+        Descriptors::with_limits(kind, budget::share(percent).max(MIN_SHARE), MAX_CONNECTIONS)
+    }
+
+    /// Half of each limit. A `kind` of work that is admitted there first leaves the rest to others.
+    pub(crate) fn half(&self, kind: &'static str) -> Descriptors {
+        Descriptors::with_limits(kind, self.size / 2, self.max_connections / 2)
+    }
+
+    fn with_limits(kind: &'static str, size: usize, max_connections: usize) -> Descriptors {
         Descriptors {
             kind,
             size,
+            max_connections,
             all: Arc::new(Queue::new(size)),
             connections: PerDatabase::default(),
             files: PerDatabase::default(),
@@ -59,7 +77,7 @@ impl Descriptors {
         count: usize,
         patience: Patience,
     ) -> Result<DescriptorPermit> {
-        let max = (self.size * 2 / 3 / count).min(MAX_CONNECTIONS);
+        let max = (self.size * 2 / 3 / count).min(self.max_connections);
         let queue = self.connections.get(database, || Queue::new(max));
         let in_database = queue.admit(1, patience).await.ok_or_else(|| self.too_many(max))?;
         let permit = in_database.while_waiting(self.admit(database, count, 0, patience)).await?;
@@ -101,11 +119,11 @@ impl Descriptors {
         let mut permit = admitted.ok_or_else(|| self.used_up())?;
         let files = permit.split(common);
         let files = self.files.get(database, || files);
-        Ok(DescriptorPermit { _in_database: None, _own: Some(permit), _files: Some(files) })
+        Ok(DescriptorPermit { _own: Some(permit), _files: Some(files), ..Default::default() })
     }
 
     fn too_many(&self, max: usize) -> Error {
-        let advice = if max < MAX_CONNECTIONS { ", or raise `ulimit -n`" } else { "" };
+        let advice = if max < self.max_connections { ", or raise `ulimit -n`" } else { "" };
         let message = format!(
             "the call timed out, because this process is at its limit of {max} {} at once for one \
              database: end them sooner, and close unused ones{advice}",
