@@ -1,9 +1,10 @@
 //! [`ApiError`]: the failure of a whole request.
 
-use axum::http::header::RETRY_AFTER;
+use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use quorumlite::{Error, ErrorCode, ErrorKind};
+use serde_json::json;
 
 const CODE: HeaderName = HeaderName::from_static("x-quorumlite-code");
 
@@ -36,6 +37,13 @@ impl ApiError {
     /// 503: nothing was applied, and the client may resend the request.
     pub fn unavailable(code: ErrorCode, message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, message)
+    }
+
+    /// The response with a JSON body, for the routes where rqlite sends one.
+    pub fn into_json(self) -> Response {
+        let message = json!({ "error": self.message, "code": self.code.as_str() }).to_string();
+        let json = [(CONTENT_TYPE, "application/json; charset=utf-8")];
+        (json, ApiError { message, ..self }).into_response()
     }
 }
 

@@ -12,13 +12,13 @@ use percent_encoding::percent_decode_str;
 use crate::error::ApiError;
 
 /// The flags of all routes. Clients of rqlite send some of theirs with every request.
-const KNOWN: &str = "after associative blob_array compress db db_timeout exact fmt force freshness \
-    freshness_strict key level linearizable_timeout login max_rows noleader nonvoters pretty q \
-    qualify_columns queue raft_index redirect retries skip sync tables timeout timings transaction \
-    vacuum ver wait";
+const KNOWN: &str = "after associative blob_array compress db db_timeout errors exact fmt force \
+    freshness freshness_strict key level limit linearizable_timeout login max_rows noleader \
+    nonvoters pretty q qualify_columns queue raft_index redirect retries skip sync tables timeout \
+    timings transaction vacuum ver wait";
 
 /// The flags of rqlite that have no effect here.
-const IGNORED: &str = "bypass chunk_kb errors noparse norwrandom norwtime trailing_logs vtypes";
+const IGNORED: &str = "bypass chunk_kb noparse norwrandom norwtime trailing_logs vtypes";
 
 /// A request extension with a query string that is too long for a [`Uri`].
 #[derive(Debug, Clone)]

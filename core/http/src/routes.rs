@@ -6,7 +6,8 @@
 use axum::http::Method;
 
 use crate::security::permission::{
-    ALL, BACKUP, EXECUTE, LEADER_OPS, LOAD, NONE, QUERY, READY, REMOVE, SNAPSHOT, STATUS, UI,
+    ALL, BACKUP, DEMOTE, EXECUTE, LEADER_OPS, LOAD, NONE, OPTIMIZE, PROMOTE, QUERY, READY, REMOVE,
+    SNAPSHOT, STATUS, UI,
 };
 use crate::server::Route;
 use crate::{backup, cluster, console, databases, sql, streams};
@@ -26,6 +27,7 @@ pub fn table() -> Vec<Route> {
         Route::new(POST, "/db/sql", QUERY, sql::rewrite),
         Route::new(GET, "/db/backup", BACKUP, backup::download),
         Route::new(POST, "/db/load", LOAD, backup::load),
+        Route::new(POST, "/db/optimize", OPTIMIZE, cluster::optimize),
         Route::new(POST, "/boot", LOAD, backup::boot),
         Route::new(GET, "/status", STATUS, cluster::status),
         Route::new(GET, "/nodes", STATUS, cluster::nodes),
@@ -33,6 +35,8 @@ pub fn table() -> Vec<Route> {
         Route::new(POST, "/leader", LEADER_OPS, cluster::transfer),
         Route::new(GET, "/readyz", READY, cluster::ready),
         Route::new(DELETE, "/remove", REMOVE, cluster::remove),
+        Route::new(POST, "/promote", PROMOTE, cluster::set_vote::<true>),
+        Route::new(POST, "/demote", DEMOTE, cluster::set_vote::<false>),
         Route::new(POST, "/snapshot", SNAPSHOT, cluster::snapshot),
         Route::new(POST, "/reap", SNAPSHOT, cluster::reap),
         Route::new(GET, "/metrics", STATUS, cluster::metrics),

@@ -2,6 +2,7 @@
 
 use axum::body::Bytes;
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use quorumlite::{Error, ErrorCode, Member, Role};
 use serde::Deserialize;
@@ -58,14 +59,46 @@ pub async fn remove(
     if let Some(redirect) = redirect::to_leader(&state, &flags)? {
         return Ok(redirect);
     }
-    let Target { id } = parse(&body)?;
-    if id.is_empty() {
-        return Err(ApiError::bad_request(r#"the body must name a member: {"id": "..."}"#));
-    }
+    let id = member_in(&body)?;
     match state.node.remove_member(&id, flags.has("force"), flags.duration("timeout")?).await {
         Err(error) if error.code() != ErrorCode::ConfigMember => Err(error.into()),
         _ => Ok(().into_response()),
     }
+}
+
+/// `POST /promote` and `POST /demote`. As in rqlite, errors are JSON, and an unknown ID gets 404.
+pub async fn set_vote<const VOTES: bool>(
+    State(state): State<AppState>,
+    flags: Flags,
+    body: Bytes,
+) -> Response {
+    let change = async {
+        if let Some(redirect) = redirect::to_leader(&state, &flags)? {
+            return Ok(redirect);
+        }
+        let id = member_in(&body)?;
+        let timeout = flags.duration("timeout")?;
+        if VOTES {
+            state.node.promote(&id, timeout).await?;
+        } else {
+            state.node.demote(&id, flags.has("force"), timeout).await?;
+        }
+        Ok(().into_response())
+    };
+    change.await.unwrap_or_else(|mut error: ApiError| {
+        if error.code == ErrorCode::ConfigMember {
+            error.status = StatusCode::NOT_FOUND;
+        }
+        error.into_json()
+    })
+}
+
+fn member_in(body: &[u8]) -> Result<String, ApiError> {
+    let Target { id } = parse(body)?;
+    if id.is_empty() {
+        return Err(ApiError::bad_request(r#"the body must name a member: {"id": "..."}"#));
+    }
+    Ok(id)
 }
 
 /// `POST /api/members/{id}/promote`.

@@ -3,12 +3,14 @@
 pub mod generated;
 mod members;
 mod monitoring;
+mod optimize;
 mod rqlite_status;
 mod storage;
 mod tokens;
 
 pub use members::*;
 pub use monitoring::*;
+pub use optimize::*;
 pub use rqlite_status::*;
 pub use storage::*;
 pub use tokens::*;

@@ -15,12 +15,16 @@ pub const BACKUP: Permissions = Permissions(1 << 6);
 pub const LOAD: Permissions = Permissions(1 << 7);
 pub const SNAPSHOT: Permissions = Permissions(1 << 8);
 pub const LEADER_OPS: Permissions = Permissions(1 << 9);
+pub const PROMOTE: Permissions = Permissions(1 << 10);
+pub const DEMOTE: Permissions = Permissions(1 << 11);
+pub const OPTIMIZE: Permissions = Permissions(1 << 12);
 /// More than the union of the others.
 pub const ALL: Permissions = Permissions(u16::MAX);
 
 /// The permissions that apply to one database. All others, except [`UI`] and [`READY`], concern the
 /// whole node.
-pub const ON_DATABASE: Permissions = Permissions(QUERY.0 | EXECUTE.0 | BACKUP.0 | LOAD.0);
+pub const ON_DATABASE: Permissions =
+    Permissions(QUERY.0 | EXECUTE.0 | BACKUP.0 | LOAD.0 | OPTIMIZE.0);
 
 impl Permissions {
     /// The permission with this name in a users file.
@@ -36,9 +40,12 @@ impl Permissions {
             "load" => LOAD,
             "snapshot" => SNAPSHOT,
             "leader-ops" => LEADER_OPS,
+            "promote" => PROMOTE,
+            "demote" => DEMOTE,
+            "optimize" => OPTIMIZE,
             "all" => ALL,
-            // Nodes join with the cluster's secret, not as users.
-            "join" | "join-read-only" => NONE,
+            // Nodes authenticate with the cluster's secret, not as users.
+            "join" | "join-read-only" | "join-read-replica" | "cdc-hwm-update" => NONE,
             _ => return None,
         })
     }

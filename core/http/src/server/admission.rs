@@ -140,7 +140,8 @@ fn interrupted_write(path: &str) -> Response {
     if !matches!(path, "/db/execute" | "/db/request") {
         return ApiError::new(StatusCode::CONFLICT, code, message).into_response();
     }
-    let result = json!({ "error": message, "code": code.as_str() });
+    let result =
+        json!({ "error": message, "error_v2": { "message": message }, "code": code.as_str() });
     respond(
         &Flags::default(),
         &json!({ "results": [result], "error": message, "code": code.as_str() }),

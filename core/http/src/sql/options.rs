@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::http::HeaderValue;
 use quorumlite::{Consistency, Error, Role};
 
-use super::output::Format;
+use super::output::{ErrorFormat, Format};
 use super::values::Encoder;
 use crate::error::ApiError;
 use crate::flags::Flags;
@@ -58,6 +58,11 @@ impl Options {
                 is_query: endpoint == Endpoint::Query,
                 timings: flags.has("timings"),
                 max_rows: flags.count("max_rows")?,
+                errors: match flags.get("errors") {
+                    Some("v1" | "V1") => ErrorFormat::V1,
+                    Some("v2" | "V2") => ErrorFormat::V2,
+                    _ => ErrorFormat::Both,
+                },
             },
             transaction: flags.has("transaction"),
             queue: flags.has("queue") && endpoint == Endpoint::Execute,

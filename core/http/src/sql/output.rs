@@ -25,6 +25,15 @@ pub(super) struct Format {
     pub is_query: bool,
     pub timings: bool,
     pub max_rows: Option<usize>,
+    pub errors: ErrorFormat,
+}
+
+/// Which of `error` and `error_v2` a failed statement has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ErrorFormat {
+    Both,
+    V1,
+    V2,
 }
 
 /// The result of a statement that succeeded, or has begun to return rows.
@@ -129,7 +138,7 @@ impl Output {
             }
         };
         if let Err(error) = &written {
-            self.json.error(error);
+            self.json.error(error, self.format.errors);
         } else if self.format.timings {
             let started = std::mem::replace(&mut self.result_started, Instant::now());
             self.json.time_since(started);
@@ -143,7 +152,7 @@ impl Output {
     pub fn finish(mut self, error: Option<&Error>, numbers: [(&str, u64); 2]) -> Vec<u8> {
         self.json.close(b']');
         if let Some(error) = error {
-            self.json.error(error);
+            self.json.error(error, ErrorFormat::V1);
         }
         if self.format.timings {
             self.json.time_since(self.started);
@@ -354,15 +363,29 @@ impl Json {
         write_real(self.key("time").value(), start.elapsed().as_secs_f64());
     }
 
-    fn error(&mut self, error: &Error) {
+    fn error(&mut self, error: &Error, format: ErrorFormat) {
         // Clients compare these messages with rqlite's.
-        self.key("error").string(match error.code() {
+        let message = match error.code() {
             ErrorCode::Stale => "stale read",
             ErrorCode::ForbiddenWriteInQuery | ErrorCode::SQLITE_READONLY => {
                 "attempt to change database via query operation"
             }
             _ => error.message(),
-        });
+        };
+        if format != ErrorFormat::V2 {
+            self.key("error").string(message);
+        }
+        if format != ErrorFormat::V1 {
+            self.key("error_v2").open(b'{');
+            self.key("message").string(message);
+            if let Some(code) = error.sqlite_code() {
+                self.key("sqlite").open(b'{');
+                self.key("code").raw(code & 0xff);
+                self.key("extended_code").raw(code);
+                self.close(b'}');
+            }
+            self.close(b'}');
+        }
         self.key("code").string(error.code().as_str());
     }
 }

@@ -138,3 +138,60 @@ async fn a_node_without_a_majority_is_not_ready_but_can_be_copied() {
     assert!(survivor.get("/db/backup?noleader").await.body.starts_with(b"SQLite format 3"));
     survivor.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_are_promoted_and_demoted_as_in_rqlite() {
+    let servers = Server::cluster(3).await;
+    let votes = async || servers[0].get("/nodes?nonvoters").await.json()["n3"]["voter"].clone();
+    eventually("n3 is a voter", async || votes().await == true).await;
+    for (path, is_voter) in [("/demote", false), ("/promote", true)] {
+        for _ in 0..2 {
+            let reply = servers[1].post(path, json!({ "id": "n3" })).await;
+            assert_eq!((reply.status, reply.text()), (200, ""), "{path}");
+            eventually("the role has changed", async || votes().await == is_voter).await;
+        }
+        let unknown = servers[1].post(path, json!({ "id": "n9" })).await;
+        assert_eq!(unknown.status, 404, "{unknown:?}");
+        assert_eq!(unknown.header("content-type"), Some("application/json; charset=utf-8"));
+        assert!(unknown.json()["error"].as_str().unwrap().contains("n9"), "{unknown:?}");
+        for body in [json!({}), json!({ "id": 3 }), json!({ "id": "n3", "other": "" })] {
+            assert_eq!(servers[1].post(path, body).await.status, 400);
+        }
+        let redirected = servers[1].post(&format!("{path}?redirect"), json!({ "id": "n3" })).await;
+        assert_eq!(redirected.status, 301);
+    }
+    for server in servers {
+        server.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn optimize_analyzes_the_tables_that_need_it() {
+    let servers = Server::cluster(2).await;
+    let other = servers[0].node.create_database("other", None).await.unwrap();
+    let script = [
+        "CREATE TABLE t(a)",
+        "CREATE INDEX by_a ON t(a)",
+        "WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s LIMIT 5000) \
+         INSERT INTO t SELECT 7 FROM s",
+    ];
+    servers[0].node.execute_batch(script).await.unwrap();
+    other.execute_batch(script).await.unwrap();
+    let optimize = async |flags: &str| {
+        servers[1].request("POST", &format!("/db/optimize?{flags}")).send().await
+    };
+    for flags in ["limit=-1", "limit=all", "limit=2147483648", "db=missing"] {
+        assert_eq!(optimize(flags).await.status, 400, "{flags}");
+    }
+    // The second number of a statistic is how many equal values were seen.
+    for (flags, seen) in [("db=main", " 1001"), ("db=other&limit=0", " 5000")] {
+        assert_eq!(optimize(flags).await.json(), json!({ "tables_optimized": 1 }), "{flags}");
+        assert_eq!(optimize(flags).await.json(), json!({ "tables_optimized": 0 }), "{flags}");
+        let path = format!("/db/query?{flags}&q=SELECT+stat+FROM+sqlite_stat1");
+        let reply = servers[0].get(&path).await.json();
+        assert!(reply["results"][0]["values"][0][0].as_str().unwrap().ends_with(seen), "{reply}");
+    }
+    for server in servers {
+        server.close().await;
+    }
+}

@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Server, encode, in_time};
 
-const PERMISSIONS: &str =
-    "query execute status ready ui remove backup load snapshot leader-ops join";
+const PERMISSIONS: &str = "query execute status ready ui remove backup load snapshot leader-ops join promote demote optimize";
 /// Users who must not be able to change anything.
 const READ_ONLY: [&str; 2] = ["query", "query status ready ui backup"];
 
@@ -29,6 +28,9 @@ const EXPECTED: &[(&str, &[&str])] = &[
     ("load", &["POST /db/load", "POST /boot"]),
     ("snapshot", &["POST /snapshot", "POST /reap"]),
     ("leader-ops", &["GET /leader", "POST /leader"]),
+    ("promote", &["POST /promote"]),
+    ("demote", &["POST /demote"]),
+    ("optimize", &["POST /db/optimize"]),
     ("remove", &["DELETE /remove"]),
     ("all", &["POST /api/members/{id}/promote", "POST /api/members/{id}/demote"]),
     ("all", &["PUT /api/webhooks/{name}", "DELETE /api/webhooks/{name}"]),
@@ -72,7 +74,7 @@ async fn attempt(server: &Server, user: &str, route: &str, sql: &str, flags: &st
         ("GET" | "HEAD", _) => request,
         ("PUT", _) => request.json(json!({})),
         (_, "/db/load") => request.header("content-type", "text/plain").body(sql),
-        (_, "/remove" | "/leader") => request.json(json!({"id": "n2"})),
+        (_, "/remove" | "/leader" | "/promote" | "/demote") => request.json(json!({"id": "n2"})),
         _ => request.json(json!([sql])),
     };
     let (head, body) = request.stream().await.into_parts();
@@ -191,7 +193,7 @@ async fn a_user_with_databases_reaches_no_others() {
     assert_eq!(state(&server).await, (rows, index + 1));
     for (route, required) in routes() {
         let is_on_database =
-            ["query", "execute", "query execute", "backup", "load"].contains(&required);
+            ["query", "execute", "query execute", "backup", "load", "optimize"].contains(&required);
         let status = attempt(&server, "ann", route, sql, "db=ann/notes").await;
         assert_eq!(status != 401, is_on_database, "{route}: {status}");
     }

@@ -310,8 +310,41 @@ async fn unusual_requests_are_answered_as_by_rqlite() {
     assert_eq!(results(&server, "/db/query/", json!([COUNT])).await[0]["values"], json!([[1]]));
     assert_eq!(server.get("/db/query?q=").await.status, 400);
     let failed = results(&server, "/db/execute?associative", json!(["DELETE FROM u"])).await;
-    assert_eq!(failed, json!([{"error": "no such table: u", "code": "SQLITE_ERROR"}]));
+    let message = "no such table: u";
+    let v2 = json!({"message": message, "sqlite": {"code": 1, "extended_code": 1}});
+    assert_eq!(failed, json!([{"error": message, "error_v2": v2, "code": "SQLITE_ERROR"}]));
     server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn error_v2_has_the_codes_of_sqlite_on_every_path() {
+    let servers = Server::cluster(2).await;
+    servers[0].node.execute_batch([TABLE, INSERT]).await.unwrap();
+    let twin = "INSERT INTO t(id) VALUES (1)";
+    let message = "UNIQUE constraint failed: t.id";
+    let code = "SQLITE_CONSTRAINT_PRIMARYKEY";
+    let v2 = json!({"message": message, "sqlite": {"code": 19, "extended_code": 1555}});
+    let both = json!({"error": message, "error_v2": v2, "code": code});
+    for server in &servers {
+        for (path, body, expected) in [
+            ("/db/execute", json!([twin]), &both),
+            ("/db/execute", json!([twin, twin]), &both),
+            ("/db/request?transaction", json!([twin, INSERT]), &both),
+            ("/db/request", json!([format!("PRAGMA foreign_keys = ON; {twin}")]), &both),
+            ("/db/execute?errors=v1", json!([twin]), &json!({"error": message, "code": code})),
+            ("/db/execute?errors=V2", json!([twin]), &json!({"error_v2": v2, "code": code})),
+        ] {
+            assert_eq!(&results(server, path, body).await[0], expected, "{path}");
+        }
+    }
+    // This error is not SQLite's, and the one at the top has only one form.
+    let refused = servers[0].post("/db/execute?errors=v2", json!(["PRAGMA wal_checkpoint"])).await;
+    let (message, code) = ("disallowed pragma", "FORBIDDEN_PRAGMA");
+    let result = json!({"error_v2": {"message": message}, "code": code});
+    assert_eq!(refused.json(), json!({"results": [result], "error": message, "code": code}));
+    for server in servers {
+        server.close().await;
+    }
 }
 
 /// A node runs at most 128 reads and 256 streams, so it would stall if they went on.
