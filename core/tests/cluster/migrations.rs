@@ -324,3 +324,75 @@ async fn migrations_load_from_a_folder_and_backups_keep_their_history() {
         "CONFIG_MIGRATION"
     );
 }
+
+/// The tables after `text` as the only migration, or its error.
+async fn tables_after(node: &Node, database: &str, text: &str) -> Result<String> {
+    let all = vec![Migration::sql(1, "first", text)];
+    let database = node.create_database(database, Some(all.into())).await?;
+    let names = "SELECT group_concat(name, ' ' ORDER BY name) FROM sqlite_schema
+        WHERE name != 'quorumlite_migrations'";
+    let rows = database.query(names, ()).await?;
+    Ok(rows.get(0).expect("a row")[0].as_str().unwrap_or_default().to_owned())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn down_sections_never_run() {
+    let markers = [
+        ("-- Up", "-- Down"),
+        ("--UP", "--DOWN"),
+        ("-----\n-- Up\n-----", "-----\n-- Down\n-----"),
+        ("-- Up Migration", "-- Down Migration"),
+        ("-- ==== up ====", "-- ==== down ===="),
+        ("/* up */", "/* down */"),
+        ("-- !Ups", "-- !Downs"),
+        ("-- upgrade", "-- downgrade"),
+        ("-- migrate:up", "-- migrate:down transaction:false"),
+        ("-- +goose Up", "-- +goose Down"),
+        ("-- +migrate Up notransaction", "-- +migrate Down"),
+        ("", "-- Down"),
+        ("", "-- //@UNDO"),
+        ("", "---- create above / drop below ----"),
+    ];
+    let node = standalone().await;
+    for (i, (up_marker, down_marker)) in markers.into_iter().enumerate() {
+        let up = format!("{up_marker}\nCREATE TABLE a(x);\n");
+        let down = format!("{down_marker}\nDROP TABLE IF EXISTS a;\nCREATE TABLE undone(x);\n");
+        let mut texts = vec![format!("\u{feff}{up}{down}").replace('\n', "\r\n")];
+        texts.push(if up_marker.is_empty() { up + &down } else { down + &up });
+        for (j, text) in texts.iter().enumerate() {
+            let tables = tables_after(&node, &format!("d{i}-{j}"), text).await;
+            // A synonym is a marker only after an up marker.
+            if text.starts_with("-- downgrade") {
+                assert!(tables.expect_err(text).message().contains("line 1: this comment"));
+            } else {
+                assert_eq!(tables.expect(text), "a", "{text}");
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prose_is_no_down_marker_and_an_unclear_comment_is_refused() {
+    let node = standalone().await;
+    let prose = [
+        "CREATE TABLE a(x); -- down\nCREATE TABLE b(x);",
+        "CREATE TABLE a(\n-- up\nup,\n-- down\ndown);\nCREATE TABLE b(x);",
+        "CREATE TABLE a(x);\n-- Down payments\n-- Downloads\nCREATE TABLE b(x);",
+        "CREATE TABLE a(x);\n/*\n-- Down\nDROP TABLE a;\n*/\nCREATE TABLE b(x);",
+        "CREATE TABLE a(x);\n--rollback DROP TABLE a;\nCREATE TABLE b(x);\n-- Rollback:\n",
+    ];
+    for (i, text) in prose.into_iter().enumerate() {
+        assert_eq!(tables_after(&node, &format!("d{i}"), text).await.expect(text), "a b");
+    }
+    for (text, reason) in [
+        ("CREATE TABLE a(x);\n-- Down: remove it\nDROP TABLE a;", "line 2: this comment"),
+        ("CREATE TABLE a(x);\n\n-- Rollback\nDROP TABLE a;", "line 3: this comment"),
+        ("-- Down\nDROP TABLE a\n-- Up\nCREATE TABLE a(x);", "with a semicolon"),
+        ("-- Down\nCREATE TABLE a(x);", "line 1: all statements are in a down section"),
+        ("-- Up\rCREATE TABLE a(x);\r", "carriage return"),
+    ] {
+        let error = tables_after(&node, "refused", text).await.expect_err(text);
+        assert_eq!(error.code().as_str(), "CONFIG_MIGRATION");
+        assert!(error.message().contains(reason), "{error}");
+    }
+}

@@ -1,14 +1,15 @@
 //! Migrations: numbered schema changes, each applied once in the cluster.
 //!
-//! [`definition`] loads them, [`history`] finds the pending ones, [`text`] splits their SQL, and
-//! [`run`] applies them. [`databases`] does that for many databases, and [`migrator`] for the
-//! functions of other languages.
+//! [`definition`] loads them, [`history`] finds the pending ones, [`text`] splits their SQL,
+//! [`sections`] leaves out its down sections, and [`run`] applies them. [`databases`] does that for
+//! many databases, and [`migrator`] for the functions of other languages.
 
 mod databases;
 mod definition;
 mod history;
 mod migrator;
 mod run;
+mod sections;
 mod text;
 
 pub use definition::{Migration, Migrations};

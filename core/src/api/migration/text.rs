@@ -9,6 +9,7 @@ use quorumlite_sqlite::{after_blanks, first_keyword, is_one_of, split_first};
 
 use super::definition::{Migration, Work, invalid_migration};
 use super::history::record;
+use super::sections::Sections;
 
 /// Where a statement comes from.
 #[derive(Clone, Copy)]
@@ -34,18 +35,20 @@ impl Statements {
         let Work::Sql(text) = &migration.work else { return Ok(statements) };
         let mut rest = text.trim_start_matches('\u{feff}');
         let mut line = 1;
+        let mut sections = Sections::default();
         loop {
             let next = after_blanks(rest);
-            if rest[..rest.len() - next.len()].lines().any(starts_down_section) {
-                return Ok(statements);
-            }
+            let gap = &rest[..rest.len() - next.len()];
+            sections.read_gap(gap, line)?;
             if next.is_empty() {
-                return Ok(statements);
+                return sections.finish().map(|()| statements);
             }
-            line += rest[..rest.len() - next.len()].matches('\n').count();
+            line += gap.matches('\n').count();
             let sql;
             (sql, rest) = split_first(next);
-            statements.take(sql, line).map_err(|e| Origin::Line(line).of(e))?;
+            if sections.includes(sql)? {
+                statements.take(sql, line).map_err(|e| Origin::Line(line).of(e))?;
+            }
             line += next[..next.len() - rest.len()].matches('\n').count();
         }
     }
@@ -63,12 +66,6 @@ impl Statements {
         }
         Ok(())
     }
-}
-
-/// Whether `line` starts the down section of a goose, sql-migrate or dbmate file.
-fn starts_down_section(line: &str) -> bool {
-    let line: String = line.split_whitespace().collect::<String>().to_ascii_lowercase();
-    ["--+goosedown", "--+migratedown", "--migrate:down"].iter().any(|mark| line.starts_with(mark))
 }
 
 impl Origin {
