@@ -396,3 +396,38 @@ async fn prose_is_no_down_marker_and_an_unclear_comment_is_refused() {
         assert!(error.message().contains(reason), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_migration_in_a_subfolder_is_refused_with_a_way_forward() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let write = |name: &str, text: &str| {
+        let path = dir.path().join(name);
+        std::fs::create_dir_all(path.parent().expect("a folder")).expect(name);
+        std::fs::write(path, text).expect(name);
+    };
+    write("1_people.sql", "CREATE TABLE person(name)");
+    write("3_cars.sql", "CREATE TABLE car(name)");
+    write("seeds/people.sql", "INSERT INTO person VALUES ('Ann')");
+    write("meta/0001_snapshot.json", "{}");
+    let node = standalone().await;
+    let folder = async || node.migrate(dir.path(), MigrateOptions::default()).await;
+    assert_eq!(folder().await.expect("it migrates").applied, [1, 3]);
+
+    for (subfolder, file) in [
+        ("0002_pets", "migration.sql"),
+        ("2024-01-31-120000_pets", "up.sql"),
+        ("pets", "UP.SQL"),
+        ("2024", "pets.sql"),
+        ("more", "deeper/0002_pets.sql"),
+    ] {
+        write(&format!("{subfolder}/{file}"), "CREATE TABLE pet(name)");
+        let error = folder().await.expect_err(subfolder);
+        assert_eq!(error.code().as_str(), "CONFIG_MIGRATION");
+        assert!(error.message().contains(subfolder), "{error}");
+        let set_aside = dir.path().join(format!("_{subfolder}"));
+        std::fs::rename(dir.path().join(subfolder), set_aside).expect("a rename");
+        assert_eq!(folder().await.expect("nothing to do").present, [1, 3]);
+    }
+    write("4_pets.sql", "CREATE TABLE pet(name)");
+    assert_eq!(folder().await.expect("it migrates").applied, [4]);
+}

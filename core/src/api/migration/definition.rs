@@ -138,18 +138,19 @@ pub(super) fn invalid_migration(message: impl Into<String>) -> Error {
 /// Reads all `.sql` files except hidden ones and other tools' down migrations. Blocks.
 ///
 /// # Errors
-/// `Config` if a file is unreadable or has no version: skipping it would hide a mistake.
+/// `Config` if a file is unreadable or has no version, or a subfolder has a migration: skipping it
+/// would hide a mistake.
 fn read_folder(folder: &Path) -> Result<Vec<Migration>> {
-    let failed = |path: &Path, e: std::io::Error| {
-        invalid_migration(format!("migrations cannot be read from {}: {e}", path.display()))
-            .with_source(e)
-    };
     let mut all = Vec::new();
     for entry in std::fs::read_dir(folder).map_err(|e| failed(folder, e))? {
         let entry = entry.map_err(|e| failed(folder, e))?;
         let path = entry.path();
         let file = entry.file_name();
         let file = file.to_string_lossy();
+        if path.is_dir() {
+            refuse_nested(&path, false)?;
+            continue;
+        }
         let Some(stem) = stem(&file) else { continue };
         let (version, name) = numbered(stem).ok_or_else(|| {
             invalid_migration(format!(
@@ -161,6 +162,43 @@ fn read_folder(folder: &Path) -> Result<Vec<Migration>> {
         all.push(Migration::sql(version, name, sql));
     }
     Ok(all)
+}
+
+/// Refuses a migration in the subfolder `folder`. It is not applied, because 0.4 skipped it, and
+/// its change may have been made in another way since. Other SQL, such as `seeds/people.sql`, is
+/// no migration unless a folder on the way to it has a version.
+fn refuse_nested(folder: &Path, has_version: bool) -> Result<()> {
+    let starts_with_digit = |name: &str| name.starts_with(|c: char| c.is_ascii_digit());
+    let name = folder.file_name().unwrap_or_default().to_string_lossy();
+    if name.starts_with(['.', '_']) {
+        return Ok(());
+    }
+    let has_version = has_version || starts_with_digit(&name);
+    for entry in std::fs::read_dir(folder).map_err(|e| failed(folder, e))? {
+        let entry = entry.map_err(|e| failed(folder, e))?;
+        let path = entry.path();
+        // Links are not followed here, as they may form a cycle.
+        if entry.file_type().map_err(|e| failed(&path, e))?.is_dir() {
+            refuse_nested(&path, has_version)?;
+        } else if let Some(stem) = stem(&entry.file_name().to_string_lossy().to_lowercase())
+            && stem != "down"
+            && (has_version || starts_with_digit(stem) || matches!(stem, "migration" | "up"))
+        {
+            return Err(invalid_migration(format!(
+                "{} is in a subfolder, where migrations are not read. To apply it, move it into \
+                 the folder itself under a name like 0002_pets.sql, with a higher version than \
+                 any that is applied. If the database has this change already, or should not get \
+                 it, put _ before the subfolder's name",
+                path.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn failed(path: &Path, e: std::io::Error) -> Error {
+    invalid_migration(format!("migrations cannot be read from {}: {e}", path.display()))
+        .with_source(e)
 }
 
 /// The file name without extensions, if the file is a migration.
