@@ -9,6 +9,7 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
 use super::definition::Migration;
+use crate::api::transaction::Transaction;
 use crate::backend::Backend;
 use crate::options::ReadOptions;
 
@@ -17,6 +18,7 @@ const CREATE: &str = "CREATE TABLE IF NOT EXISTS quorumlite_migrations(version I
 const RECORD: &str = "INSERT INTO quorumlite_migrations VALUES (?, ?, ?, CURRENT_TIMESTAMP)";
 const EXISTS: &str = "SELECT 1 FROM sqlite_schema WHERE name = 'quorumlite_migrations'";
 const ALL: &str = "SELECT version, name, checksum FROM quorumlite_migrations";
+const NEWEST: &str = "SELECT max(version) FROM quorumlite_migrations";
 
 /// The result of [`Database::migrate`](crate::Database::migrate): migration versions, in ascending order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -36,6 +38,12 @@ pub(super) fn record(migration: &Migration) -> [Statement; 2] {
     let version = Value::from(migration.version.cast_signed());
     let row = [version, migration.name.as_str().into(), migration.checksum().into()];
     [CREATE.into(), Statement::new(RECORD, row)]
+}
+
+/// Whether the history ends with `migration`. The cost does not grow with its length.
+pub(super) async fn is_newest(transaction: &Transaction, migration: &Migration) -> Result<bool> {
+    let rows = transaction.query(NEWEST, ()).await?;
+    Ok(rows.get(0).and_then(|row| row[0].as_i64()) == Some(migration.version.cast_signed()))
 }
 
 /// Names and checksums, by version.

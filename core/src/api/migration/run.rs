@@ -3,6 +3,7 @@
 //! The lock avoids duplicate work and keeps the order. Safety does not depend on it: a migration,
 //! its history row and the lock's guard are one transaction.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
@@ -13,7 +14,7 @@ use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_sqlite::{deferred_violation, quote};
 
 use super::definition::{Migration, Migrations, Work, invalid_migration};
-use super::history::{History, MigrationReport};
+use super::history::{History, MigrationReport, is_newest};
 use super::text::Statements;
 use crate::api::bulk;
 use crate::api::database::Database;
@@ -95,7 +96,12 @@ struct Run {
     /// How often the lock was lost since the last applied migration.
     losses: u32,
     /// The versions applied so far, or executed in a dry run.
-    done: Vec<u64>,
+    done: BTreeSet<u64>,
+    /// What is left of the pending migrations. Nobody else migrates while the lock is held, so the
+    /// history is read again only once this is empty. Whatever puts it in doubt empties it.
+    queue: VecDeque<Migration>,
+    #[cfg(test)]
+    history_reads: usize,
     attempts: Option<Attempts>,
     /// Spans one migration, or a whole dry run.
     transaction: Option<Transaction>,
@@ -121,7 +127,10 @@ impl Run {
             all: Vec::new(),
             lock: None,
             losses: 0,
-            done: Vec::new(),
+            done: BTreeSet::new(),
+            queue: VecDeque::new(),
+            #[cfg(test)]
+            history_reads: 0,
             attempts: None,
             transaction: None,
         }
@@ -137,24 +146,26 @@ impl Run {
             return Ok(report);
         }
         loop {
-            // Read it every time: after a lost lock, another migrator may have made progress.
-            // This also brings the local replica up to date.
+            // Either read also brings the local replica up to date.
             let newest = ReadOptions {
                 consistency: Some(Consistency::Linearizable),
                 // A node lags for as long as it takes to apply a migration.
                 timeout: Some(self.timeout),
                 ..ReadOptions::default()
             };
-            let mut report =
-                History::read(&self.database.backend, newest).await?.compare(&self.all)?;
-            let is_next =
-                |m: &&Migration| report.pending.contains(&m.version) && !self.was_dry_run(m);
-            let Some(migration) = self.all.iter().find(is_next).cloned() else {
-                if !self.dry_run {
-                    report.present.retain(|version| !self.done.contains(version));
-                    report.applied = std::mem::take(&mut self.done);
-                }
-                return Ok(report);
+            let migration = if let Some(migration) = self.queue.pop_front() {
+                self.database.backend.query_with("SELECT 1".into(), newest).await?;
+                migration
+            } else {
+                let mut report = self.fill_queue(newest).await?;
+                let Some(migration) = self.queue.pop_front() else {
+                    if !self.dry_run {
+                        report.present.retain(|version| !self.done.contains(version));
+                        report.applied = std::mem::take(&mut self.done).into_iter().collect();
+                    }
+                    return Ok(report);
+                };
+                migration
             };
             if self.done.contains(&migration.version) {
                 let reason = "it was applied but is missing from quorumlite_migrations: do not \
@@ -173,13 +184,34 @@ impl Run {
         }
     }
 
+    /// Compares the migrations with the whole history, and queues those that are still to run.
+    async fn fill_queue(&mut self, read: ReadOptions) -> Result<MigrationReport> {
+        #[cfg(test)]
+        {
+            self.history_reads += 1;
+        }
+        let report = History::read(&self.database.backend, read).await?.compare(&self.all)?;
+        let is_left = |migration: &&Migration| {
+            report.pending.binary_search(&migration.version).is_ok() && !self.was_dry_run(migration)
+        };
+        self.queue = self.all.iter().filter(is_left).cloned().collect();
+        Ok(report)
+    }
+
     /// Runs `migration` and the lock's `guard`, and commits unless this is a dry run.
     async fn apply(&mut self, migration: &Migration, guard: String) -> Result<()> {
         let statements = Statements::of(migration, Some(guard))?;
         let transaction = self.open_transaction()?;
         run_migration(&transaction, migration, statements, self.database.backend.sql().settings)
             .await?;
-        if self.dry_run { Ok(()) } else { transaction.commit_managed().await.map(drop) }
+        if self.dry_run {
+            return Ok(());
+        }
+        // The migration has changed the history itself.
+        if !is_newest(&transaction, migration).await? {
+            self.queue.clear();
+        }
+        transaction.commit_managed().await.map(drop)
     }
 
     /// The report, if nothing is pending. Asks the cluster only if the local replica lacks a
@@ -201,6 +233,8 @@ impl Run {
 
     async fn take_lock(&mut self) -> Result<()> {
         self.lock = None;
+        // Another migrator may make progress meanwhile.
+        self.queue.clear();
         let name = match &*self.database.backend.sql().database {
             quorumlite_pages::MAIN => LOCK.to_owned(),
             database => quorumlite_system::leases::fit_name(format!("{LOCK}:{database}")),
@@ -226,7 +260,7 @@ impl Run {
     async fn handle_result(&mut self, migration: &Migration, result: Result<()>) -> Result<()> {
         match result {
             Ok(()) => {
-                self.done.push(migration.version);
+                self.done.insert(migration.version);
                 if !self.dry_run {
                     tracing::info!(migration.version, migration.name, "applied a migration");
                     self.transaction = None;
@@ -253,6 +287,7 @@ impl Run {
     }
 
     async fn roll_back(&mut self) -> Option<Transaction> {
+        self.queue.clear();
         let transaction = self.transaction.take()?;
         transaction.rollback().await;
         if self.dry_run {
@@ -355,4 +390,30 @@ async fn check_references(transaction: &Transaction, unchecked: &Unchecked) -> R
     Err(deferred_violation().with_advice(format!(
         "a row of {table} refers to one that {parent} does not have ({count} in all). {advice}"
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Config, Node};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_history_is_not_read_again_for_each_migration() {
+        const COUNT: u64 = 30;
+        let config = Config::new(":memory:").timeout(Duration::from_secs(60));
+        let node = Node::open(config).await.unwrap();
+        let create = |n| Migration::sql(n, "table", format!("CREATE TABLE t{n}(a)"));
+        for dry_run in [true, false] {
+            let options = MigrateOptions { dry_run, timeout: None };
+            let mut run = Run::new(node.sibling(quorumlite_pages::MAIN), options);
+            let all = Migrations::List((1..=COUNT).map(create).collect());
+            let report = run.apply_pending(all).await.unwrap();
+            let ran = if dry_run { report.pending } else { report.applied };
+            assert_eq!(ran, Vec::from_iter(1..=COUNT));
+            // Before the lock, with it, and at the end; and once more for each lost lock.
+            assert!(run.history_reads < 10, "{} reads", run.history_reads);
+            run.end().await;
+        }
+        node.close().await.unwrap();
+    }
 }
