@@ -8,8 +8,15 @@ use sha2::Sha256;
 /// A key is not stretched: it must be too long to guess.
 const MIN_KEY_BYTES: usize = 16;
 
+const BYTE_ORDER_MARK: char = '\u{feff}';
+/// What is left behind a key in a file, depending on the editor and on how the file is read.
+const LINE_ENDS: [&str; 7] = ["", "\n", "\r\n", "\r", "\n\n", "\r\n\r\n", "\r\n\r"];
+
 /// An option `key` and its `old_keys`. Without a key, only unencrypted backups are readable, and
 /// with one only encrypted ones.
+///
+/// A key is the same whichever way its file was read. 0.4 encrypted with the text as it was given,
+/// so each key is followed by the other forms that it may have had.
 #[derive(Clone, Default)]
 pub struct Keys(Vec<String>);
 
@@ -28,19 +35,53 @@ impl Keys {
                  `openssl rand -hex 32` prints"
             )));
         }
-        Ok(Keys(all))
+        Ok(Keys(all.iter().flat_map(|key| forms(key)).collect()))
     }
 
-    /// The option `key`.
+    /// `key` without the byte order mark, blanks and quotes that a file may put around it, unless
+    /// too little would be left.
+    pub fn bare(key: &str) -> &str {
+        let trimmed = key.trim_start_matches(BYTE_ORDER_MARK).trim();
+        let within = |quote: char| trimmed.strip_prefix(quote)?.strip_suffix(quote);
+        let bare = within('"').or_else(|| within('\'')).unwrap_or(trimmed);
+        if bare.len() < MIN_KEY_BYTES { key } else { bare }
+    }
+
+    /// Whether `key` is the option `key`, in any form.
+    pub fn is_newest(&self, key: Option<&str>) -> bool {
+        key.map(Keys::bare) == self.newest().map(Keys::bare)
+    }
+
+    /// The option `key`, [bare](Keys::bare).
     pub fn newest(&self) -> Option<&str> {
         self.0.first().map(String::as_str)
     }
 
-    /// Each key, or only `None` for backups without encryption.
+    /// Each form of each key, or only `None` for backups without encryption.
     pub fn all(&self) -> impl Iterator<Item = Option<&str>> {
         let old = self.0.iter().skip(1).map(|key| Some(key.as_str()));
         [self.newest()].into_iter().chain(old)
     }
+}
+
+/// The forms of `key`, beginning with the bare one.
+fn forms(key: &str) -> Vec<String> {
+    let bare = Keys::bare(key);
+    let lines = [
+        bare.to_owned(),
+        key.trim_end_matches(['\r', '\n']).to_owned(),
+        format!("{BYTE_ORDER_MARK}{bare}"),
+        format!("\"{bare}\""),
+        format!("'{bare}'"),
+    ];
+    let ended = lines.iter().flat_map(|line| LINE_ENDS.map(|end| format!("{line}{end}")));
+    let mut forms = Vec::new();
+    for form in ended.chain([key.to_owned()]) {
+        if !forms.contains(&form) {
+            forms.push(form);
+        }
+    }
+    forms
 }
 
 /// Identifies `key`, or the absence of one, without revealing it. It is stored in the log, so it must
@@ -55,11 +96,43 @@ pub fn fingerprint(key: Option<&str>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::encrypted_file::{decrypt, encrypt};
 
     #[test]
     fn fingerprints_are_stable() {
         assert_eq!(fingerprint(None), "none");
         assert_eq!(fingerprint(Some("a key of sixteen bytes")), "6ea73789e6b14a0f215fda702cfc45a5");
+    }
+
+    #[test]
+    fn a_file_that_was_encrypted_with_one_form_opens_with_any_other() {
+        let forms = [
+            "a key of sixteen bytes",
+            "a key of sixteen bytes\n",
+            "a key of sixteen bytes\r\n",
+            "\u{feff}a key of sixteen bytes\r",
+            "\"a key of sixteen bytes\"",
+        ];
+        for written in forms {
+            // As in 0.4, the text is used as it is.
+            let mut file = Vec::new();
+            let mut content = b"content".to_vec();
+            let write = |bytes: &[u8]| {
+                file.extend_from_slice(bytes);
+                Ok(())
+            };
+            encrypt(written, || Ok(std::mem::take(&mut content)), write).unwrap();
+            let open = |key: &str| {
+                let mut file = file.clone();
+                let keys = Keys::new(Some(key), &[]).unwrap();
+                decrypt("file", &keys, || Ok(std::mem::take(&mut file)), |_| Ok(()))
+            };
+            for given in forms {
+                open(given).unwrap();
+            }
+            assert!(open("a key of sixteen bytes!\n").is_err());
+            assert_eq!(Keys::new(Some(written), &[]).unwrap().newest(), Some(forms[0]));
+        }
     }
 
     #[test]

@@ -521,3 +521,20 @@ async fn a_wrong_key_that_is_found_late_fails_close_and_marks_the_backups() {
         copy.close().await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_line_end_does_not_make_another_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let keys = [Some("the key of the cluster\n"), KEY, Some("the key of the cluster\r\n")];
+    let voters = Voters::start(dir, keys).await;
+    let leader = voters.elect(1).await;
+    run(leader, "INSERT INTO t VALUES (1)").await;
+    let content = backed_up(leader).await;
+    let refused = leader.rotate_backup_key(None).await.unwrap_err();
+    assert!(refused.message().contains("already use the key"), "{refused}");
+    voters.close().await;
+    for key in keys {
+        assert_eq!(restored(restore(dir, key)).await.unwrap().hash, content.hash);
+    }
+}

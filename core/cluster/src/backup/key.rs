@@ -123,7 +123,7 @@ impl BackupWriter {
     async fn first_key(&self) -> Result<Option<String>> {
         let voters = Voters::poll(&self.backups).await;
         if voters.allow_first_key(self.backups.closing.ended()) {
-            return Ok(self.options.key.clone());
+            return Ok(self.archive.keys.newest().map(str::to_owned));
         }
         Err(refusal(format!(
             "the backup key of {} is not known to be the cluster's ({}), so nothing is backed \
@@ -136,7 +136,7 @@ impl BackupWriter {
     /// The problem that all members have a new key which is not in use. Someone who believes that it
     /// is might destroy the old one.
     pub(super) fn unfinished_rotation(&self) -> Option<Error> {
-        let is_old = self.key.key != self.options.key;
+        let is_old = !self.archive.keys.is_newest(self.key.key.as_deref());
         (is_old && Voters::last_known(&self.backups).are_unanimous()).then(|| {
             Error::invalid(format!(
                 "all members have a new backup key, but the backups still use one of old_keys: \
@@ -225,21 +225,23 @@ impl BackupService {
             )));
         }
         // Success would make someone who has forgotten the restarts believe in a new key.
-        if self.is_in_use(&archive, options.key.as_deref()).await? {
+        if self.is_in_use(&archive).await? {
             return Err(Error::invalid(format!(
                 "the backups already use the key of {me}: to change it, first restart all members \
                  with the new one"
             )));
         }
-        Ok(fingerprint(options.key.as_deref()))
+        Ok(fingerprint(archive.keys.newest()))
     }
 
-    async fn is_in_use(&self, archive: &Archive, key: Option<&str>) -> Result<bool> {
+    async fn is_in_use(&self, archive: &Archive) -> Result<bool> {
+        let keys = &archive.keys;
         if let Some(rotation) = self.consensus.system_database().key_rotation() {
-            return Ok(rotation.fingerprint == fingerprint(key));
+            let mut forms = keys.all().filter(|key| keys.is_newest(*key));
+            return Ok(forms.any(|key| fingerprint(key) == rotation.fingerprint));
         }
         let timeline = self.timeline();
         let newest = archive.newest_key(&timeline, &archive.bases(&timeline).await?).await?;
-        Ok(newest == Some(StoredKey::Known(key.map(str::to_owned))))
+        Ok(matches!(newest, Some(StoredKey::Known(key)) if keys.is_newest(key.as_deref())))
     }
 }

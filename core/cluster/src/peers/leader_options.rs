@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use quorumlite_archive::Keys;
 use quorumlite_consensus::Timing;
 use sha2::{Digest, Sha256};
 
@@ -23,7 +24,7 @@ impl LeaderOptions {
             add("backups", &"");
             add("backups.url", &backups.url.trim_end_matches('/'));
             if let Some(key) = &backups.key {
-                add("backups.key", key);
+                add("backups.key", &Keys::bare(key));
             }
             add("backups.interval", &backups.interval.as_micros());
             add("backups.continuous", &backups.continuous.as_micros());

@@ -35,7 +35,7 @@ pub fn encrypt_file(
         progress(done, total);
         next().inspect(|chunk| done += chunk.len() as u64)
     };
-    encrypt(key, read, writer_of(to)?)?;
+    encrypt(Keys::bare(key), read, writer_of(to)?)?;
 
     let keys = Keys::new(Some(key), &[])?;
     let verified = decrypt("the new backup", &keys, chunks_of(to, cancel)?, |_| Ok(()));
