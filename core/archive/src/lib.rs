@@ -35,6 +35,8 @@ mod options;
 pub mod proto;
 mod replay;
 #[cfg(feature = "object-store")]
+mod s3;
+#[cfg(feature = "object-store")]
 mod secrets;
 #[cfg_attr(not(feature = "object-store"), path = "no_store.rs")]
 mod store;

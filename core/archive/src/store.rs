@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
@@ -27,6 +27,7 @@ use crate::http::{self, Connector};
 use crate::io::run_blocking;
 use crate::name::{EXTENSION, SEGMENT_PREFIX, is_cluster};
 use crate::options::is_path;
+use crate::s3;
 use crate::secrets::Secrets;
 
 /// Immediate retries of a request. The caller handles longer outages.
@@ -90,9 +91,9 @@ impl Store {
         // An explicit `http://` endpoint permits plain HTTP.
         let is_plain =
             options.iter().any(|(k, v)| k.contains("endpoint") && v.starts_with("http://"));
-        macro_rules! build {
-            ($builder:ident, $key:ident) => {{
-                let mut builder = $builder::from_env().with_url(url).with_retry(retry);
+        macro_rules! configure {
+            ($builder:expr, $key:ident) => {{
+                let mut builder = $builder.with_url(url).with_retry(retry);
                 if is_plain {
                     builder = builder.with_config($key::Client(ClientConfigKey::AllowHttp), "true");
                 }
@@ -105,7 +106,7 @@ impl Store {
                         Err(_) => return Err(unusable(&format_args!("it has no option {name}"))),
                     }
                 }
-                Box::new(builder.with_http_connector(Connector).build().map_err(|e| unusable(&e))?)
+                builder.with_http_connector(Connector)
             }};
         }
         let is_of_host = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
@@ -129,11 +130,18 @@ impl Store {
             }
         }
         let objects: Box<dyn ObjectStore> = match scheme {
-            ObjectStoreScheme::AmazonS3 => build!(AmazonS3Builder, AmazonS3ConfigKey),
-            ObjectStoreScheme::GoogleCloudStorage => {
-                build!(GoogleCloudStorageBuilder, GoogleConfigKey)
+            ObjectStoreScheme::AmazonS3 => {
+                let builder = configure!(s3::from_environment(options), AmazonS3ConfigKey);
+                Box::new(builder.build().map_err(|e| unusable(&e))?)
             }
-            ObjectStoreScheme::MicrosoftAzure => build!(MicrosoftAzureBuilder, AzureConfigKey),
+            ObjectStoreScheme::GoogleCloudStorage => {
+                let builder = configure!(GoogleCloudStorageBuilder::from_env(), GoogleConfigKey);
+                Box::new(builder.build().map_err(|e| unusable(&e))?)
+            }
+            ObjectStoreScheme::MicrosoftAzure => {
+                let builder = configure!(MicrosoftAzureBuilder::from_env(), AzureConfigKey);
+                Box::new(builder.build().map_err(|e| unusable(&e))?)
+            }
             ObjectStoreScheme::Local if options.is_empty() => {
                 Box::new(LocalFileSystem::new().with_fsync(true))
             }

@@ -1,0 +1,118 @@
+"""Backups to an S3 server that refuses, archives and delays as the real service can."""
+
+import contextlib
+import http.client
+import http.server
+import os
+import threading
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+import quorumlite
+from conftest import HANG, find_free_port, until
+from quorumlite import Backups, Restore
+from test_stores import SERVER, Child
+
+
+@dataclass
+class Request:
+    method: str
+    path: str
+    headers: dict[str, str]
+
+
+# A status, and the code and message of S3's error.
+Refusal = tuple[int, str, str]
+
+
+@dataclass
+class Bucket:
+    """A bucket behind a proxy, which records the requests and may refuse them."""
+
+    url: str
+    options: dict[str, str]
+    refuse: Callable[[Request], Refusal | None] = lambda _: None
+    requests: list[Request] = field(default_factory=list)
+
+    def restored(self, sql: str) -> object:
+        restore = Restore(self.url, options=self.options)
+        with quorumlite.open(":memory:", restore=restore, timeout=HANG) as node:
+            return node.query(sql)[0][0]
+
+
+@pytest.fixture(scope="module")
+def server() -> Iterator[Child]:
+    with contextlib.ExitStack() as stack:
+        yield Child(stack, SERVER, find_free_port())
+
+
+@pytest.fixture
+def bucket(server: Child) -> Iterator[Bucket]:
+    name = f"bucket-{os.urandom(4).hex()}"
+    server.ask(f"s3.create_bucket({name!r}, 'us-east-1')")
+    bucket = Bucket(f"s3://{name}/app", dict(server.first))
+    address = server.first["endpoint"].split("/")[-1]
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            headers = {key.lower(): value for key, value in self.headers.items()}
+            request = Request(self.command, self.path, headers)
+            bucket.requests.append(request)
+            if refusal := bucket.refuse(request):
+                status, code, message = refusal
+                body = f"<Error><Code>{code}</Code><Message>{message}</Message></Error>".encode()
+                answered = [("Content-Length", str(len(body)))]
+            else:
+                with contextlib.closing(http.client.HTTPConnection(address)) as store:
+                    store.request(self.command, self.path, body, headers)
+                    answer = store.getresponse()
+                    status, answered, body = answer.status, answer.getheaders(), answer.read()
+            with contextlib.suppress(OSError):
+                self.send_response_only(status)
+                for header in answered:
+                    self.send_header(*header)
+                self.end_headers()
+                self.wfile.write(body)
+
+        do_HEAD = do_PUT = do_POST = do_DELETE = do_GET
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as proxy:
+        threading.Thread(target=proxy.serve_forever, args=[0.01]).start()
+        bucket.options["endpoint"] = f"http://127.0.0.1:{proxy.server_port}"
+        try:
+            yield bucket
+        finally:
+            proxy.shutdown()
+
+
+def backed_up(node: quorumlite.Node) -> None:
+    index = node.content_hash().index
+    until(lambda: node.status().backup_index >= max(index, 1))
+
+
+def fill(directory: Path, size: int) -> None:
+    with quorumlite.open(directory, timeout=HANG) as node:
+        node.execute("CREATE TABLE t AS SELECT ? AS a", [os.urandom(size)])
+
+
+def test_options_outrank_the_environment(bucket: Bucket, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", bucket.options["endpoint"] + "/elsewhere")
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "another-id")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "another-secret")
+    monkeypatch.setenv("AWS_SESSION_TOKEN", "another-token")
+    bucket.refuse = lambda _: (400, "Recorded", "")
+
+    def sent() -> Request:
+        restore = Restore(bucket.url, options=bucket.options)
+        with pytest.raises(quorumlite.UnavailableError, match="Recorded"):
+            quorumlite.open(":memory:", restore=restore)
+        return bucket.requests[-1]
+
+    request = sent()
+    assert request.path.startswith("/bucket-")
+    assert "x-amz-security-token" not in request.headers
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", bucket.options["access_key_id"])
+    assert sent().headers["x-amz-security-token"] == "another-token"
