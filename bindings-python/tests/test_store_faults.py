@@ -116,3 +116,33 @@ def test_options_outrank_the_environment(bucket: Bucket, monkeypatch: pytest.Mon
     assert "x-amz-security-token" not in request.headers
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", bucket.options["access_key_id"])
     assert sent().headers["x-amz-security-token"] == "another-token"
+
+
+@pytest.mark.parametrize("size", [1, 6 << 20])
+@pytest.mark.parametrize("is_locked", [True, False])
+def test_checksums_are_sent_only_to_a_bucket_that_demands_them(
+    bucket: Bucket, tmp_path: Path, is_locked: bool, size: int
+) -> None:
+    def refuse(request: Request) -> Refusal | None:
+        has_checksum = "x-amz-checksum-sha256" in request.headers
+        if request.method != "PUT" or has_checksum == is_locked:
+            return None
+        if is_locked:
+            return 400, "InvalidRequest", "Content-MD5 OR x-amz-checksum- HTTP header is required"
+        return 501, "NotImplemented", "Unsupported header"
+
+    bucket.refuse = refuse
+    fill(tmp_path, size)
+    with quorumlite.open(tmp_path, backups=Backups(bucket.url, options=bucket.options)) as node:
+        until(lambda: node.status().backup_index or node.status().backup_error)
+        assert node.status().backup_error is None
+        node.execute("INSERT INTO t VALUES ('a')")
+        backed_up(node)
+    assert bucket.restored("SELECT sum(length(a)) FROM t") == size + 1
+
+
+def test_the_message_of_the_store_is_shown(bucket: Bucket) -> None:
+    secret = bucket.options["secret_access_key"]
+    bucket.refuse = lambda _: (400, "InvalidRequest", f"The quota of {secret} is used up")
+    with pytest.raises(quorumlite.UnavailableError, match=r"InvalidRequest: The quota of \.\. is"):
+        bucket.restored("SELECT 1")

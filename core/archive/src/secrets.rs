@@ -7,7 +7,7 @@ const SECRET: [&str; 7] = ["key", "secret", "token", "sas", "password", "proxy",
 const ENVIRONMENT: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
 /// Shorter values are not real secrets, and would match ordinary text.
 const SHORTEST: usize = 6;
-const LONGEST_TEXT: usize = 600;
+const LONGEST_TEXT: usize = 1000;
 
 /// The values to redact.
 pub(crate) struct Secrets(Vec<String>);
@@ -29,13 +29,14 @@ impl Secrets {
     }
 
     /// Returns `text` on one line, without secrets, URL credentials or queries. An XML response is
-    /// reduced to its code, because it may contain temporary credentials that are unknown here.
+    /// reduced to its code and message, because the rest may quote temporary credentials.
     pub(crate) fn hide(&self, text: &str) -> String {
         let mut text =
             self.0.iter().fold(text.to_owned(), |text, secret| text.replace(secret, ".."));
         if let Some((before, xml)) = text.split_once('<') {
-            let code = xml.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
-            text = format!("{before}{}", code.map_or("", |(code, _)| code));
+            let content = |tag: &str| Some(xml.split_once(tag)?.1.split_once('<')?.0);
+            let shown: Vec<_> = ["<Code>", "<Message>"].into_iter().filter_map(content).collect();
+            text = format!("{before}{}", shown.join(": "));
         }
         let words = text.split_whitespace().map(|word| match word.split_once("://") {
             Some((scheme, rest)) => {

@@ -5,18 +5,20 @@ use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use object_store::aws::AmazonS3ConfigKey;
+use object_store::aws::{AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{
-    ClientConfigKey, MultipartUpload, ObjectStore, ObjectStoreExt, ObjectStoreScheme, RetryConfig,
+    ClientConfigKey, MultipartUpload, ObjectStore, ObjectStoreExt, ObjectStoreScheme, PutPayload,
+    RetryConfig,
 };
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
@@ -39,10 +41,16 @@ const BACKOFF_SECONDS: [u64; 6] = [1, 2, 4, 8, 16, 32];
 const TOO_SLOW: &str = "timed out";
 /// Its message for an `http://` URL when only HTTPS is allowed.
 const PLAIN_HTTP: &str = "URL scheme is not allowed";
+/// A store that demands a checksum names one of these, in its message or its code.
+const CHECKSUMS: [&str; 3] = ["content-md5", "contentmd5", "x-amz-checksum"];
 
 /// The objects below one prefix.
 pub(crate) struct Store {
     objects: Box<dyn ObjectStore>,
+    /// The same S3 bucket, with a checksum in each upload. Object Lock demands one, but some other
+    /// servers refuse it, so it is sent only once the store has asked.
+    checksummed: Option<Box<dyn ObjectStore>>,
+    wants_checksums: AtomicBool,
     prefix: Path,
     /// The prefix as a path, for a local store.
     folder: Option<PathBuf>,
@@ -64,7 +72,9 @@ pub(crate) struct Download<'a> {
 /// A multipart upload.
 pub(crate) struct Parts<'a> {
     store: &'a Store,
+    key: String,
     upload: Box<dyn MultipartUpload>,
+    is_empty: bool,
 }
 
 impl Store {
@@ -129,10 +139,16 @@ impl Store {
                 )));
             }
         }
+        let mut checksummed: Option<Box<dyn ObjectStore>> = None;
         let objects: Box<dyn ObjectStore> = match scheme {
             ObjectStoreScheme::AmazonS3 => {
                 let builder = configure!(s3::from_environment(options), AmazonS3ConfigKey);
-                Box::new(builder.build().map_err(|e| unusable(&e))?)
+                let bucket = builder.clone().build().map_err(|e| unusable(&e))?;
+                let builder = builder
+                    .with_credentials(bucket.credentials().clone())
+                    .with_checksum_algorithm(Checksum::SHA256);
+                checksummed = Some(Box::new(builder.build().map_err(|e| unusable(&e))?));
+                Box::new(bucket)
             }
             ObjectStoreScheme::GoogleCloudStorage => {
                 let builder = configure!(GoogleCloudStorageBuilder::from_env(), GoogleConfigKey);
@@ -149,7 +165,16 @@ impl Store {
             _ => return Err(unknown()),
         };
         let folder = parsed.to_file_path().ok().filter(|_| scheme == ObjectStoreScheme::Local);
-        Ok(Store { objects, prefix, folder, url: url.to_owned(), secrets })
+        let wants_checksums = AtomicBool::new(false);
+        Ok(Store {
+            objects,
+            checksummed,
+            wants_checksums,
+            prefix,
+            folder,
+            url: url.to_owned(),
+            secrets,
+        })
     }
 
     /// If the prefix ends with a cluster ID, removes that ID and returns it.
@@ -274,14 +299,37 @@ impl Store {
 
     pub(crate) async fn write(&self, key: &str, bytes: Vec<u8>) -> Result<()> {
         self.create_folder_of(key).await?;
-        let written = self.guarded(self.objects.put(&self.path(key), bytes.into())).await?;
+        let path = self.path(key);
+        let payload = PutPayload::from(bytes);
+        let mut written = self.guarded(self.uploads().put(&path, payload.clone())).await?;
+        if written.as_ref().is_err_and(|e| self.adopts_checksums(e)) {
+            written = self.uploads().put(&path, payload).await;
+        }
         written.map(drop).map_err(|e| self.failed("written", &e))
     }
 
     pub(crate) async fn begin(&self, key: &str) -> Result<Parts<'_>> {
         self.create_folder_of(key).await?;
-        let upload = self.objects.put_multipart(&self.path(key)).await;
-        Ok(Parts { store: self, upload: upload.map_err(|e| self.failed("written", &e))? })
+        let path = self.path(key);
+        let mut upload = self.uploads().put_multipart(&path).await;
+        if upload.as_ref().is_err_and(|e| self.adopts_checksums(e)) {
+            upload = self.uploads().put_multipart(&path).await;
+        }
+        let upload = upload.map_err(|e| self.failed("written", &e))?;
+        Ok(Parts { store: self, key: key.to_owned(), upload, is_empty: true })
+    }
+
+    fn uploads(&self) -> &dyn ObjectStore {
+        let wanted = self.wants_checksums.load(Ordering::Relaxed);
+        self.checksummed.as_deref().filter(|_| wanted).unwrap_or(&*self.objects)
+    }
+
+    /// Whether `error` asks for a checksum. All later uploads then have one.
+    fn adopts_checksums(&self, error: &object_store::Error) -> bool {
+        let text = error.to_string().to_ascii_lowercase();
+        let asks = self.checksummed.is_some() && CHECKSUMS.iter().any(|name| text.contains(name));
+        self.wants_checksums.fetch_or(asks, Ordering::Relaxed);
+        asks
     }
 
     /// `object_store` would let every user read the folder of a timeline.
@@ -381,7 +429,19 @@ impl Download<'_> {
 
 impl Parts<'_> {
     pub(crate) async fn add(&mut self, bytes: Vec<u8>) -> Result<()> {
-        self.upload.put_part(bytes.into()).await.map_err(|e| self.store.failed("written", &e))
+        let payload = PutPayload::from(bytes);
+        let mut added = self.upload.put_part(payload.clone()).await;
+        // The kind of checksum is fixed when an upload begins.
+        if std::mem::take(&mut self.is_empty)
+            && added.as_ref().is_err_and(|e| self.store.adopts_checksums(e))
+        {
+            if let Err(error) = self.abort().await {
+                tracing::debug!(%error, "an empty upload remains in the store");
+            }
+            self.upload = self.store.begin(&self.key).await?.upload;
+            added = self.upload.put_part(payload).await;
+        }
+        added.map_err(|e| self.store.failed("written", &e))
     }
 
     pub(crate) async fn complete(&mut self) -> Result<()> {
