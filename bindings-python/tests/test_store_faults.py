@@ -146,3 +146,30 @@ def test_the_message_of_the_store_is_shown(bucket: Bucket) -> None:
     bucket.refuse = lambda _: (400, "InvalidRequest", f"The quota of {secret} is used up")
     with pytest.raises(quorumlite.UnavailableError, match=r"InvalidRequest: The quota of \.\. is"):
         bucket.restored("SELECT 1")
+
+
+@pytest.mark.parametrize("frozen", ["/base-", "/log-", "/latest.qlb"])
+def test_a_backup_in_glacier_is_replaced(bucket: Bucket, tmp_path: Path, frozen: str) -> None:
+    timestamped = frozen != "/latest.qlb"
+    backups = Backups(bucket.url, options=bucket.options, timestamped=timestamped)
+    fill(tmp_path, 1)
+    with quorumlite.open(tmp_path, backups=backups) as node:
+        backed_up(node)
+        if timestamped:
+            node.execute("UPDATE t SET a = 1")
+            backed_up(node)
+    old = {r.path for r in bucket.requests if r.method == "PUT" and frozen in r.path}
+
+    def refuse(request: Request) -> Refusal | None:
+        if request.method == "PUT":
+            old.discard(request.path)
+        return (403, "InvalidObjectState", "") if request.path in old else None
+
+    bucket.refuse = refuse
+    with pytest.raises(quorumlite.UnavailableError, match="Glacier"):
+        bucket.restored("SELECT 1")
+    bucket.requests.clear()
+    with quorumlite.open(tmp_path, backups=backups) as node:
+        until(lambda: any(r.method == "PUT" and "/log-" not in r.path for r in bucket.requests))
+        until(lambda: node.status().backup_index and node.status().backup_error is None)
+    assert bucket.restored("SELECT count(*) FROM t") == 1

@@ -1,4 +1,4 @@
-//! The part size and the blocking helper that uploads and downloads share.
+//! What uploads and downloads share.
 
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
@@ -14,3 +14,21 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
         Err(Error::new(ErrorCode::BackupFailed, "a backup task failed unexpectedly").with_source(e))
     })
 }
+
+/// The source of the error for an object in a storage class that cannot be read, such as Glacier.
+#[derive(Debug)]
+pub(crate) struct Frozen;
+
+impl Frozen {
+    pub(crate) fn caused(error: &Error) -> bool {
+        std::error::Error::source(error).is_some_and(|source| source.is::<Frozen>())
+    }
+}
+
+impl std::fmt::Display for Frozen {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the object is in an archive storage class")
+    }
+}
+
+impl std::error::Error for Frozen {}

@@ -26,7 +26,7 @@ use url::Url;
 
 use crate::folder;
 use crate::http::{self, Connector};
-use crate::io::run_blocking;
+use crate::io::{Frozen, run_blocking};
 use crate::name::{EXTENSION, SEGMENT_PREFIX, is_cluster};
 use crate::options::is_path;
 use crate::s3;
@@ -41,6 +41,8 @@ const BACKOFF_SECONDS: [u64; 6] = [1, 2, 4, 8, 16, 32];
 const TOO_SLOW: &str = "timed out";
 /// Its message for an `http://` URL when only HTTPS is allowed.
 const PLAIN_HTTP: &str = "URL scheme is not allowed";
+/// The codes of S3 and Azure for an object in an archive storage class.
+const FROZEN: [&str; 3] = ["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"];
 /// A store that demands a checksum names one of these, in its message or its code.
 const CHECKSUMS: [&str; 3] = ["content-md5", "contentmd5", "x-amz-checksum"];
 
@@ -363,6 +365,13 @@ impl Store {
             detail = format!("{detail}: {cause}");
         }
         let text = format!("{} cannot be {done}: {}", self.url, self.secrets.hide(&detail));
+        if FROZEN.iter().any(|code| detail.contains(code)) {
+            let advice = "the object is in an archive storage class such as Glacier: have the store \
+                          bring it back, and keep recent backups out of that class";
+            return Error::new(ErrorCode::BackupFailed, text)
+                .with_advice(advice)
+                .with_source(Frozen);
+        }
         // Listing errors expose the status only in their text.
         if ["401 Unauthorized", "403 Forbidden"].iter().any(|status| detail.contains(status)) {
             let advice =

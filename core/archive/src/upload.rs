@@ -13,13 +13,13 @@ use bytes::Bytes;
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{ErrorCode, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::sync::Mutex;
 
 use crate::catalog::{Catalog, Object};
 use crate::format::{Decoder, Encoder, FRAME, Header, MAX_HEADER};
-use crate::io::{PART, run_blocking};
+use crate::io::{Frozen, PART, run_blocking};
 use crate::keys::Keys;
 use crate::marker::{Marker, are_related};
 use crate::name::{LATEST, Name, is_cluster};
@@ -41,6 +41,15 @@ pub enum StoredKey {
     Unknown,
     /// Not at all, although the archive has keys.
     Unencrypted,
+}
+
+/// What a listing does with an object whose name is in a header that is [`Frozen`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfFrozen {
+    /// For a writer, which then makes a new base.
+    Skip,
+    /// For a restore, which would otherwise return an older state, or none.
+    Fail,
 }
 
 /// A store, and the keys with which it is read. Uploads use the key of their options.
@@ -69,19 +78,19 @@ impl Archive {
 
     /// The objects of one timeline.
     pub async fn catalog(&self, timeline: &str) -> Result<Catalog> {
-        self.list(vec![timeline.to_owned()]).await
+        self.list(vec![timeline.to_owned()], IfFrozen::Skip).await
     }
 
     /// The bases of one timeline, which are much quicker to list than its log.
     pub async fn bases(&self, timeline: &str) -> Result<Catalog> {
-        self.parse(self.store.list_bases(timeline).await?).await
+        self.parse(self.store.list_bases(timeline).await?, IfFrozen::Skip).await
     }
 
     /// The objects of `timeline` and of all timelines related to it.
     pub async fn family(&self, timeline: &str) -> Result<Catalog> {
         let mut ids = self.relatives(timeline).await?;
         ids.push(timeline.to_owned());
-        self.list(ids).await
+        self.list(ids, IfFrozen::Skip).await
     }
 
     /// The IDs of the other timelines in the family of `timeline`.
@@ -97,32 +106,35 @@ impl Archive {
         if let Some(named) = named.filter(|named| ids.iter().any(|id| id == named)) {
             ids.retain(|id| are_related(id, named));
         }
-        let catalog = self.list(ids).await?;
+        let catalog = self.list(ids, IfFrozen::Fail).await?;
         if catalog.is_empty() {
             self.store.verify_endpoint().await?;
             // The URL may point to a timeline's folder instead of its parent.
             if let Some(timeline) = self.store.strip_cluster_suffix() {
-                return self.catalog(&timeline).await;
+                return self.list(vec![timeline], IfFrozen::Fail).await;
             }
         }
         Ok(catalog)
     }
 
-    async fn list(&self, timelines: Vec<String>) -> Result<Catalog> {
+    pub(crate) async fn list(&self, timelines: Vec<String>, frozen: IfFrozen) -> Result<Catalog> {
         let mut keys = Vec::new();
         for timeline in timelines {
             keys.extend(self.store.list(&timeline).await?);
         }
-        self.parse(keys).await
+        self.parse(keys, frozen).await
     }
 
-    async fn parse(&self, keys: Vec<(String, u64)>) -> Result<Catalog> {
+    async fn parse(&self, keys: Vec<(String, u64)>, frozen: IfFrozen) -> Result<Catalog> {
         let mut objects = Vec::new();
         let mut markers = Vec::new();
         for (key, bytes) in keys {
             let name = match key.split_once('/') {
                 Some((folder, LATEST)) if is_cluster(folder) => {
-                    let head = self.head(&key).await?;
+                    let head = match self.head(&key).await {
+                        Err(e) if frozen == IfFrozen::Skip && Frozen::caused(&e) => continue,
+                        head => head?,
+                    };
                     let name = Header::parse(&head, &key).ok().and_then(|header| header.name());
                     name.filter(|name| name.cluster == folder)
                 }
@@ -138,9 +150,12 @@ impl Archive {
         self.store.read(key, false).next(MAX_HEADER as usize).await
     }
 
-    /// The key of `object`. `None` if this version cannot read its header.
+    /// The key of `object`. `None` if it is frozen, or this version cannot read its header.
     pub async fn key_of(&self, object: &Object) -> Result<Option<StoredKey>> {
-        let head = self.head(&object.key).await?;
+        let head = match self.head(&object.key).await {
+            Err(e) if Frozen::caused(&e) => return Ok(None),
+            head => head?,
+        };
         let Ok(header) = Header::parse(&head, &object.key) else { return Ok(None) };
         Ok(match header.find_key(&self.keys, &object.key) {
             Ok(found) => Some(StoredKey::Known(found.map(|(key, _)| key.to_owned()))),
@@ -154,6 +169,11 @@ impl Archive {
     /// `catalog`, or else one that it inherits, as after a restore. Unreadable headers are skipped.
     pub async fn newest_key(&self, timeline: &str, catalog: &Catalog) -> Result<Option<StoredKey>> {
         if let Some(key) = self.key_of_last(catalog.bases().collect()).await? {
+            return Ok(Some(key));
+        }
+        // The log may still be readable when all bases are frozen.
+        let segment = catalog.latest().pop().filter(|last| last.name.start().is_some());
+        if let Some(key) = self.key_of_last(segment.into_iter().collect()).await? {
             return Ok(Some(key));
         }
         let family = self.family(timeline).await?;
@@ -173,7 +193,7 @@ impl Archive {
     /// that this process has not written or verified, or whose size has changed since.
     ///
     /// # Errors
-    /// `CORRUPTION_BACKUP` if one is damaged; store errors.
+    /// `CORRUPTION_BACKUP` if one is damaged or frozen; store errors.
     pub async fn verify(&self, chain: Vec<&Object>) -> Result<()> {
         let first = chain.first().map_or(0, |base| base.name.to.index);
         let made = chain.first().and_then(|base| base.name.made());
@@ -182,7 +202,15 @@ impl Archive {
             if self.sizes.lock().get(name) == Some(bytes) {
                 continue;
             }
-            self.read_back(name, key).await?;
+            match self.read_back(name, key).await {
+                Err(e) if Frozen::caused(&e) => {
+                    return Err(Error::new(
+                        ErrorCode::CorruptionBackup,
+                        format!("{key}: {Frozen}"),
+                    ));
+                }
+                read => read?,
+            }
             self.sizes.lock().insert(name.clone(), *bytes);
         }
         Ok(())
