@@ -33,7 +33,7 @@ with quorumlite.open(sys.argv[1], http="127.0.0.1:0") as node:
 
 
 @contextmanager
-def serve(folder: Path, databases: int = 0) -> Iterator[tuple["subprocess.Popen[str]", str]]:
+def serve(folder: Path, databases: int = 0) -> Iterator[tuple[subprocess.Popen[str], str]]:
     command, pipe = [sys.executable, "-c", SERVE, str(folder), str(databases)], subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as child:
         assert child.stdout is not None
