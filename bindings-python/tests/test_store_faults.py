@@ -173,3 +173,19 @@ def test_a_backup_in_glacier_is_replaced(bucket: Bucket, tmp_path: Path, frozen:
         until(lambda: any(r.method == "PUT" and "/log-" not in r.path for r in bucket.requests))
         until(lambda: node.status().backup_index and node.status().backup_error is None)
     assert bucket.restored("SELECT count(*) FROM t") == 1
+
+
+def unavailable_for(part: str) -> Callable[[Request], Refusal | None]:
+    """Refuse the requests with `part` in their path more often than the library repeats one."""
+    refusals = iter(range(1, 6))
+    return lambda r: (503, "SlowDown", "") if part in r.path and next(refusals, 0) else None
+
+
+def test_a_full_backup_and_a_restore_outlast_an_outage(bucket: Bucket, tmp_path: Path) -> None:
+    fill(tmp_path, 6 << 20)
+    bucket.refuse = unavailable_for("partNumber=2")
+    with quorumlite.open(tmp_path, backups=Backups(bucket.url, options=bucket.options)) as node:
+        backed_up(node)
+    assert sum("partNumber=1" in request.path for request in bucket.requests) == 1
+    bucket.refuse = unavailable_for("list-type")
+    assert bucket.restored("SELECT length(a) FROM t") == 6 << 20

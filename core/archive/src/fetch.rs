@@ -22,6 +22,7 @@ use crate::marker::{Marker, Reason, related_id};
 use crate::name::{Point, microseconds, system_time, timestamp};
 use crate::options::{Restore, is_path, not_restored};
 use crate::replay::Replay;
+use crate::store::patiently;
 use crate::upload::Archive;
 use quorumlite_transport::hex;
 
@@ -61,7 +62,7 @@ impl Source {
         let path = Path::new(url);
         if !is_path(url) || !path.is_file() {
             let mut archive = Archive::open(url, options, keys).await?;
-            let catalog = archive.search(restore.cluster.as_deref()).await?;
+            let catalog = patiently(Box::pin(archive.search(restore.cluster.as_deref()))).await?;
             return match (catalog.is_empty(), restore.or_empty) {
                 (false, _) => Ok(Source::Backups(archive.into(), catalog)),
                 (true, true) => Ok(Source::Nothing),

@@ -7,6 +7,7 @@ use object_store::client::{
 use object_store::{ClientConfigKey, ClientOptions};
 
 use crate::name::{EXTENSION, is_cluster};
+use crate::outage::Sender;
 use quorumlite_transport::http_client::{self, Failure};
 
 /// The supported client options.
@@ -25,7 +26,8 @@ impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let failed = |source| object_store::Error::Generic { store: "HTTP", source };
         let reads = client(options, true).map_err(failed)?;
-        Ok(HttpClient::new(Service { reads, others: client(options, false).map_err(failed)? }))
+        let others = client(options, false).map_err(failed)?;
+        Ok(HttpClient::new(Service { reads, others, sender: Sender::default() }))
     }
 }
 
@@ -34,6 +36,7 @@ struct Service {
     /// A download can take any time, so this client's timeout applies to each pause in it.
     reads: reqwest::Client,
     others: reqwest::Client,
+    sender: Sender,
 }
 
 impl HttpService for Service {
@@ -50,7 +53,7 @@ impl HttpService for Service {
                 request.uri().query().is_some_and(|query| query.contains("delimiter="));
             let is_read = request.method().as_str() == "GET" && !is_listing;
             let client = if is_read { &self.reads } else { &self.others };
-            let response = HttpService::call(client, request).await?;
+            let response = self.sender.send(client, request).await?;
             if !is_listing {
                 return Ok(response);
             }

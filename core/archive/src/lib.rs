@@ -32,6 +32,8 @@ mod keys;
 mod marker;
 mod name;
 mod options;
+#[cfg(feature = "object-store")]
+mod outage;
 pub mod proto;
 mod replay;
 #[cfg(feature = "object-store")]

@@ -5,6 +5,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorumlite_base::error::{Error, Result};
 
+pub(crate) async fn patiently<T>(work: impl Future<Output = T>) -> T {
+    work.await
+}
+
 pub(crate) enum Store {}
 
 impl Store {

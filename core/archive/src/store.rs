@@ -29,6 +29,7 @@ use crate::http::{self, Connector};
 use crate::io::{Frozen, run_blocking};
 use crate::name::{EXTENSION, SEGMENT_PREFIX, is_cluster};
 use crate::options::is_path;
+pub(crate) use crate::outage::patiently;
 use crate::s3;
 use crate::secrets::Secrets;
 

@@ -25,7 +25,7 @@ use crate::marker::{Marker, are_related};
 use crate::name::{LATEST, Name, is_cluster};
 use crate::options::Backups;
 use crate::proto::{ArchivedEntry, Segment};
-use crate::store::Store;
+use crate::store::{Store, patiently};
 
 /// S3 allows 10,000 parts; leave a margin for framing.
 const MAX_PARTS: usize = 9000;
@@ -231,7 +231,7 @@ impl Archive {
     }
 
     pub async fn write_marker(&self, marker: &Marker) -> Result<()> {
-        self.write_name(&marker.to_string()).await
+        patiently(self.write_name(&marker.to_string())).await
     }
 
     /// Creates an object of which only the name matters.
@@ -269,6 +269,17 @@ impl Archive {
 
     /// Uploads the database `file`. The object appears only after `may_appear` succeeds.
     pub async fn write_base(
+        &self,
+        name: &Name,
+        file: &Path,
+        options: &Backups,
+        cancel: &Cancel,
+        may_appear: impl Future<Output = Result<()>>,
+    ) -> Result<()> {
+        patiently(Box::pin(self.write_and_check(name, file, options, cancel, may_appear))).await
+    }
+
+    async fn write_and_check(
         &self,
         name: &Name,
         file: &Path,
