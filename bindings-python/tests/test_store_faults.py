@@ -189,3 +189,29 @@ def test_a_full_backup_and_a_restore_outlast_an_outage(bucket: Bucket, tmp_path:
     assert sum("partNumber=1" in request.path for request in bucket.requests) == 1
     bucket.refuse = unavailable_for("list-type")
     assert bucket.restored("SELECT length(a) FROM t") == 6 << 20
+
+
+def test_a_restore_follows_a_cluster_that_replaces_its_backup(bucket: Bucket) -> None:
+    writers = bucket.options
+    bucket.options = writers | {"region": "eu-west-1"}
+    backups = Backups(bucket.url, options=writers, interval=0.01, keep=1)
+    with quorumlite.open(":memory:", backups=backups) as node:
+        node.execute("CREATE TABLE t AS SELECT 1 AS a")
+        backed_up(node)
+        first = iter([True])
+
+        def deletions() -> int:
+            return sum("?delete" in request.path for request in bucket.requests)
+
+        def replace(request: Request) -> None:
+            is_restore = "eu-west-1" in request.headers["authorization"]
+            if is_restore and "/base-" in request.path and next(first, False):
+                # Each round begins after the one before has ended.
+                for _ in range(3):
+                    before = deletions()
+                    node.execute("UPDATE t SET a = a + 1")
+                    until(lambda before=before: deletions() > before)  # type: ignore[misc]
+                backed_up(node)
+
+        bucket.refuse = replace
+        assert bucket.restored("SELECT a FROM t") == 4

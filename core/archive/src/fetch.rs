@@ -1,5 +1,6 @@
 //! Restore: finds the backups, and downloads a base and the archived log.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -23,11 +24,13 @@ use crate::name::{Point, microseconds, system_time, timestamp};
 use crate::options::{Restore, is_path, not_restored};
 use crate::replay::Replay;
 use crate::store::patiently;
-use crate::upload::Archive;
+use crate::upload::{Archive, IfFrozen};
 use quorumlite_transport::hex;
 
 /// The number of objects that are requested at once.
 const PREFETCH: usize = 4;
+/// How often a restore starts again because a running cluster has replaced its backup.
+const RESTARTS: usize = 10;
 
 /// What a directory was restored to: see `Node::restored`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -129,7 +132,51 @@ impl Restore {
 /// `CONFIG_RESTORE`, `CONFIG_INVALID`, `CORRUPTION_BACKUP`; store and disk errors; cancellation.
 pub async fn fetch(
     archive: &Archive,
-    all: Catalog,
+    mut all: Catalog,
+    restore: &Restore,
+    dir: &Path,
+    cancel: &Cancel,
+) -> Result<(Restored, Marker)> {
+    let mut restarts = 0;
+    loop {
+        let error = match fetch_listed(archive, &all, restore, dir, cancel).await {
+            Err(error) if restarts < RESTARTS => error,
+            outcome => return outcome,
+        };
+        match cancel.unless(Box::pin(list_again(archive, &all))).await {
+            Ok(Some(newer)) => all = newer,
+            _ => return Err(error),
+        }
+        tracing::info!(error = error.message(), "the backups have changed: restoring them again");
+        clear(dir).await?;
+        restarts += 1;
+    }
+}
+
+/// The timelines of `listed` as they are now, if a base has been added or removed since. A writer
+/// replaces and removes objects only then.
+async fn list_again(archive: &Archive, listed: &Catalog) -> Result<Option<Catalog>> {
+    // A single file is in no timeline's folder.
+    let folders = listed.objects.iter().filter_map(|object| Some(object.key.split_once('/')?.0));
+    let marked = listed.markers.iter().map(|marker| marker.timeline.as_str());
+    let timelines: BTreeSet<String> = folders.chain(marked).map(str::to_owned).collect();
+    let now = archive.list(Vec::from_iter(timelines), IfFrozen::Fail).await?;
+    Ok((!now.is_empty() && !now.bases().eq(listed.bases())).then_some(now))
+}
+
+/// Removes what a failed attempt has left.
+async fn clear(dir: &Path) -> Result<()> {
+    let dir = dir.to_owned();
+    run_blocking(move || match files::remove_dir_all(&dir) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(|e| backup_failed("remove", &dir, e)),
+    })
+    .await
+}
+
+async fn fetch_listed(
+    archive: &Archive,
+    all: &Catalog,
     restore: &Restore,
     dir: &Path,
     cancel: &Cancel,
@@ -145,11 +192,7 @@ pub async fn fetch(
         let Some(other) = plan_around(&error, &mut catalog, &plan, goal) else { return Err(error) };
         tracing::warn!(error = error.message(), "the restore is skipping a damaged backup object");
         plan = other;
-        let dir = dir.to_owned();
-        run_blocking(move || {
-            files::remove_dir_all(&dir).map_err(|e| backup_failed("remove", &dir, e))
-        })
-        .await?;
+        clear(dir).await?;
     };
     let cluster_id = plan.first().map(|base| base.name.cluster.clone()).unwrap_or_default();
     let marker = Marker {

@@ -1,6 +1,7 @@
 //! [`Store`]: wraps `object_store` and translates its errors.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
@@ -70,6 +71,8 @@ pub(crate) struct Download<'a> {
     received: u64,
     repeated: u64,
     body: Option<BoxStream<'static, object_store::Result<Bytes>>>,
+    /// The file in a folder. It stays open, because a writer may replace or remove it.
+    file: Option<File>,
 }
 
 /// A multipart upload.
@@ -292,7 +295,15 @@ impl Store {
 
     /// Sends no request yet. With `retries`, the download outlasts an outage of about a minute.
     pub(crate) fn read(&self, key: &str, retries: bool) -> Download<'_> {
-        Download { store: self, key: key.to_owned(), retries, received: 0, repeated: 0, body: None }
+        Download {
+            store: self,
+            key: key.to_owned(),
+            retries,
+            received: 0,
+            repeated: 0,
+            body: None,
+            file: None,
+        }
     }
 
     /// Whether a failed write is known to leave the previous object intact.
@@ -396,10 +407,14 @@ impl Download<'_> {
     pub(crate) async fn next(&mut self, size: usize) -> Result<Bytes> {
         let store = self.store;
         if let Some(folder) = &store.folder {
-            let file = folder.join(&self.key);
-            let range = self.received..self.received + size as u64;
-            let part = store.in_folder("read", move || folder::read(&file, range)).await?;
-            self.received += part.len() as u64;
+            let path = folder.join(&self.key);
+            let file = self.file.take();
+            let read = move || {
+                let file = file.map_or_else(|| File::open(path), Ok)?;
+                Ok((folder::read(&file, size)?, file))
+            };
+            let (part, file) = store.in_folder("read", read).await?;
+            self.file = Some(file);
             return Ok(part.into());
         }
         let mut part = Vec::new();
