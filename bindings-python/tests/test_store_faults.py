@@ -215,3 +215,48 @@ def test_a_restore_follows_a_cluster_that_replaces_its_backup(bucket: Bucket) ->
 
         bucket.refuse = replace
         assert bucket.restored("SELECT a FROM t") == 4
+
+
+def test_routine_checks_list_only_the_log_after_the_last_full_backup(
+    bucket: Bucket, server: Child, tmp_path: Path
+) -> None:
+    fill(tmp_path, 1)
+    backups = Backups(bucket.url, options=bucket.options, continuous=0.01)
+    with quorumlite.open(tmp_path, backups=backups) as node:
+        backed_up(node)
+        # Three pages of a listing, all before the full backup.
+        key = f"app/{node.status().cluster_id}/log-{0:012}-%d.qlb"
+        name = bucket.url.split("/")[2]
+        server.ask(f"len([s3.put_object({name!r}, {key!r} % i, b'') for i in range(2001)])")
+
+        def checks() -> int:
+            return sum("start-after=" in request.path for request in bucket.requests)
+
+        for _ in range(2):
+            bucket.requests.clear()
+            until(lambda: checks() >= 2)
+        assert not any("continuation-token" in request.path for request in bucket.requests)
+        assert node.status().backup_error is None
+
+
+def test_uploads_continue_while_old_backups_are_deleted(bucket: Bucket) -> None:
+    deleting, released = threading.Event(), threading.Event()
+
+    def hold(request: Request) -> None:
+        if "?delete" in request.path:
+            deleting.set()
+            released.wait()
+
+    bucket.refuse = hold
+    options = bucket.options | {"timeout": "1h"}
+    backups = Backups(bucket.url, options=options, interval=0.01, keep=1)
+    with quorumlite.open(":memory:", backups=backups) as node:
+        try:
+            backed_up(node)
+            node.execute("CREATE TABLE t(a)")
+            until(deleting.is_set)
+            node.execute("INSERT INTO t VALUES (7)")
+            backed_up(node)
+        finally:
+            released.set()
+    assert bucket.restored("SELECT a FROM t") == 7

@@ -315,14 +315,17 @@ impl Catalog {
     }
 
     /// The keys to delete in order to keep the last `keep` bases of one cluster. Bases come first,
-    /// so that an interruption leaves none without its log.
-    pub fn surplus(&self, keep: usize) -> Vec<String> {
+    /// so that an interruption leaves none without its log. Segments that end after the index
+    /// `settled` stay, because their base may still be uploading.
+    pub fn surplus(&self, keep: usize, settled: u64) -> Vec<String> {
         if self.has_branches() {
             return Vec::new();
         }
         let gone = self.bases().count().saturating_sub(keep);
         let (_, reached) = self.follow(self.bases().skip(gone));
-        let useless = self.segments().filter(|(from, _)| !reached.contains_key(from));
+        let useless = self.segments().filter(|(from, segment)| {
+            !reached.contains_key(from) && segment.name.to.index <= settled
+        });
         // Only this base shows that the last time is not that of a write.
         let last_time = Some(self.end_point().time);
         let expired = self.bases().take(gone).filter(|base| base.name.made() != last_time);

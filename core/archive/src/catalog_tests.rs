@@ -98,7 +98,7 @@ fn two_histories_in_one_folder_are_refused_and_kept() {
     assert_eq!(plan(&catalog, Goal::Latest), None);
     assert_eq!(plan(&catalog, Goal::Index(7)), Some(vec![7]));
     assert_eq!(plan(&catalog, Goal::Index(20)), Some(vec![5, 7, 30]));
-    assert!(catalog.surplus(1).is_empty() && catalog.clash(ONE).is_some());
+    assert!(catalog.surplus(1, u64::MAX).is_empty() && catalog.clash(ONE).is_some());
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn entries_without_writes_never_outrank_a_write() {
     let later_base = object(ONE, 2, Kind::Base { made: 500 }, idle);
     let catalog = unmarked(vec![base(1, 5), elections, later_base, base(1, 6), log(1, 6, 7)]);
     assert_eq!(plan(&catalog, Goal::Latest), Some(vec![6, 7]));
-    assert!(!catalog.surplus(1).contains(&base(1, 6).key));
+    assert!(!catalog.surplus(1, u64::MAX).contains(&base(1, 6).key));
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn an_idle_drill_is_refused_even_after_its_first_base_has_expired() {
     let idle = Point { index: 12, mark: 7, time: 200 };
     let mut objects =
         [200, 300].map(|made| object(RESTORED, 1, Kind::Base { made }, idle)).to_vec();
-    let surplus = unmarked(objects.clone()).surplus(1);
+    let surplus = unmarked(objects.clone()).surplus(1, u64::MAX);
     objects.retain(|object| !surplus.contains(&object.key));
     let chosen =
         |objects: &[Object]| selected(&forked(Reason::Restore, objects), None, Goal::Latest);
@@ -194,8 +194,8 @@ fn an_unshared_store_serves_the_past_and_otherwise_must_be_named() {
 fn retention_keeps_the_segments_of_retained_bases() {
     let all = vec![base(1, 5), log(1, 5, 10), base(1, 10), log(1, 10, 12), base(1, 12)];
     let catalog = unmarked(all.clone());
-    assert_eq!(catalog.surplus(2), [all[0].key.clone(), all[1].key.clone()]);
-    assert!(catalog.surplus(3).is_empty());
+    assert_eq!(catalog.surplus(2, u64::MAX), [all[0].key.clone(), all[1].key.clone()]);
+    assert!(catalog.surplus(3, u64::MAX).is_empty());
 }
 
 #[test]
@@ -210,4 +210,11 @@ fn only_successive_clusters_are_selected_automatically() {
     assert_eq!(chosen(RESTORED, 200, Goal::Index(8)), None);
     assert_eq!(chosen(RESTORED, 90, Goal::Latest), None, "both have written at once");
     assert_eq!(chosen(OTHER, 200, Goal::Latest), None);
+}
+
+#[test]
+fn retention_keeps_the_segments_of_a_base_that_is_still_uploading() {
+    let early = object(ONE, 1, Kind::Segment { from: at(12), is_early: true }, at(14));
+    let all = vec![base(1, 5), log(1, 5, 10), base(1, 10), early];
+    assert_eq!(unmarked(all.clone()).surplus(1, 10), [all[0].key.clone(), all[1].key.clone()]);
 }

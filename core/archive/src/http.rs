@@ -49,8 +49,10 @@ impl HttpService for Service {
         Self: 'f,
     {
         Box::pin(async move {
-            let is_listing =
-                request.uri().query().is_some_and(|query| query.contains("delimiter="));
+            let is_listing = request
+                .uri()
+                .query()
+                .is_some_and(|query| query.contains("delimiter=") || query.contains("prefix="));
             let is_read = request.method().as_str() == "GET" && !is_listing;
             let client = if is_read { &self.reads } else { &self.others };
             let response = self.sender.send(client, request).await?;

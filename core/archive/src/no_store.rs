@@ -46,6 +46,10 @@ impl Store {
         match *self {}
     }
 
+    pub(crate) async fn list_from(&self, _: &str, _: u64) -> Result<Vec<(String, u64)>> {
+        match *self {}
+    }
+
     pub(crate) async fn has(&self, _: &str) -> Result<bool> {
         match *self {}
     }

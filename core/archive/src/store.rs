@@ -226,20 +226,37 @@ impl Store {
     /// segment, whose name sorts after those of the bases.
     pub(crate) async fn list_bases(&self, cluster: &str) -> Result<Vec<(String, u64)>> {
         if self.folder.is_some() {
-            return self.list_folder(cluster, |name| !name.starts_with(SEGMENT_PREFIX)).await;
+            return self.list_folder(cluster, |name| name < SEGMENT_PREFIX).await;
         }
         let keys = self.objects.list(Some(&self.path(cluster))).map_ok(|object| {
             (format!("{cluster}/{}", object.location.filename().unwrap_or_default()), object.size)
         });
         let segments = format!("{cluster}/{SEGMENT_PREFIX}");
-        let bases = keys.try_take_while(|(key, _)| ready(Ok(!key.starts_with(&segments))));
+        let bases = keys.try_take_while(|(key, _)| ready(Ok(*key < segments)));
         self.listed(bases.try_collect()).await
+    }
+
+    /// What [`Store::list_bases`] leaves out, except the segments that begin before `index`.
+    pub(crate) async fn list_from(&self, cluster: &str, index: u64) -> Result<Vec<(String, u64)>> {
+        let first = format!("{SEGMENT_PREFIX}{index:012}");
+        if self.folder.is_some() {
+            return self.list_folder(cluster, move |name| name > first.as_str()).await;
+        }
+        let offset = self.path(&format!("{cluster}/{first}"));
+        let listing = self.objects.list_with_offset(Some(&self.path(cluster)), &offset);
+        let found: Vec<_> = self.listed(listing.try_collect()).await?;
+        let keys = found.iter().filter_map(|object| {
+            // Some servers ignore the offset.
+            let name = object.location.filename().filter(|name| *name > first.as_str())?;
+            Some((format!("{cluster}/{name}"), object.size))
+        });
+        Ok(keys.collect())
     }
 
     async fn list_folder(
         &self,
         cluster: &str,
-        wanted: fn(&str) -> bool,
+        wanted: impl Fn(&str) -> bool + Send + 'static,
     ) -> Result<Vec<(String, u64)>> {
         let Some(folder) = self.folder.as_ref().map(|folder| folder.join(cluster)) else {
             return Ok(Vec::new());

@@ -3,7 +3,7 @@
 //! The [crate's documentation](crate) defines timelines, bases, segments and markers. A **family**
 //! consists of the timelines that descend from one cluster.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -22,7 +22,7 @@ use crate::format::{Decoder, Encoder, FRAME, Header, MAX_HEADER};
 use crate::io::{Frozen, PART, run_blocking};
 use crate::keys::Keys;
 use crate::marker::{Marker, are_related};
-use crate::name::{LATEST, Name, is_cluster};
+use crate::name::{LATEST, Name, Point, is_cluster};
 use crate::options::Backups;
 use crate::proto::{ArchivedEntry, Segment};
 use crate::store::{Store, patiently};
@@ -58,6 +58,8 @@ pub struct Archive {
     pub keys: Keys,
     /// The sizes of the objects that this process has written or verified.
     sizes: Mutex<HashMap<Name, u64>>,
+    /// The timelines that had two histories when they were last listed in full.
+    branched: Mutex<HashSet<String>>,
 }
 
 impl Archive {
@@ -73,12 +75,48 @@ impl Archive {
         let url = url.to_owned();
         let options = options.clone();
         let store = run_blocking(move || Store::open(&url, &options)).await?;
-        Ok(Archive { store, keys, sizes: Mutex::default() })
+        Ok(Archive { store, keys, sizes: Mutex::default(), branched: Mutex::default() })
     }
 
     /// The objects of one timeline.
     pub async fn catalog(&self, timeline: &str) -> Result<Catalog> {
-        self.list(vec![timeline.to_owned()], IfFrozen::Skip).await
+        let catalog = self.list(vec![timeline.to_owned()], IfFrozen::Skip).await?;
+        if catalog.has_branches() {
+            self.branched.lock().insert(timeline.to_owned());
+        } else {
+            self.branched.lock().remove(timeline);
+        }
+        Ok(catalog)
+    }
+
+    /// As [`Archive::catalog`], but without the log before the newest base, so that the cost does
+    /// not grow with the history. If that does not lead to `end`, or two histories are known, it
+    /// lists everything.
+    pub async fn recent(&self, timeline: &str, end: Option<Point>) -> Result<Catalog> {
+        let is_branched = self.branched.lock().contains(timeline);
+        if !is_branched {
+            let mut keys = self.store.list_bases(timeline).await?;
+            let bases = keys.iter().filter_map(|(key, _)| Name::parse(key));
+            let newest = bases.map(|base| base.to.index).max().unwrap_or(0);
+            keys.extend(self.store.list_from(timeline, newest).await?);
+            let recent = self.parse(keys, IfFrozen::Skip).await?;
+            let is_enough = end.is_none_or(|end| !recent.chain_to(end).is_empty());
+            if is_enough && !recent.has_gap() && !recent.has_branches() {
+                return Ok(recent);
+            }
+        }
+        self.catalog(timeline).await
+    }
+
+    /// The [recent](Archive::recent) objects of `timeline` and of all timelines related to it.
+    pub async fn recent_family(&self, timeline: &str, end: Option<Point>) -> Result<Catalog> {
+        let Catalog { mut objects, mut markers, .. } = self.recent(timeline, end).await?;
+        for id in self.relatives(timeline).await? {
+            let relative = self.recent(&id, None).await?;
+            objects.extend(relative.objects);
+            markers.extend(relative.markers);
+        }
+        Ok(Catalog::new(objects, markers))
     }
 
     /// The bases of one timeline, which are much quicker to list than its log.
@@ -87,7 +125,7 @@ impl Archive {
     }
 
     /// The objects of `timeline` and of all timelines related to it.
-    pub async fn family(&self, timeline: &str) -> Result<Catalog> {
+    async fn family(&self, timeline: &str) -> Result<Catalog> {
         let mut ids = self.relatives(timeline).await?;
         ids.push(timeline.to_owned());
         self.list(ids, IfFrozen::Skip).await

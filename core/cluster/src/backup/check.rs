@@ -91,7 +91,7 @@ impl Check {
 /// restore of this one.
 async fn check(writer: &BackupWriter, end: Option<Point>) -> Result<Verdict> {
     let BackupWriter { backups, archive, timeline, .. } = writer;
-    let mut family = archive.family(timeline).await?;
+    let mut family = archive.recent_family(timeline, end).await?;
     let own = family.only(timeline);
     if backups.is_standalone() && writer.last_shared_write(&own).await?.is_none() {
         return Ok(Verdict::Resync);

@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tracing::Instrument;
 
 use super::check::{Check, Verdict};
+use super::prune::Pruner;
 use super::service::{BackupService, Destination, Retries, STORE_WAIT, Work, task_failed};
 use super::sharing;
 use super::writer::{BackupWriter, ChosenKey};
@@ -47,6 +48,7 @@ pub(super) struct Shipper {
     /// The last base, unless a new one is needed at once.
     base: Option<Name>,
     upload: Option<Upload>,
+    pruner: Pruner,
     /// The applied index when the node opened.
     opened_at: u64,
     last_led: Instant,
@@ -75,7 +77,7 @@ impl Shipper {
             has_base: false,
             base: None,
             upload: None,
-
+            pruner: Pruner::default(),
             opened_at,
             last_led: env::now(),
             logs: Retries::new(Work::Log),
@@ -107,6 +109,7 @@ impl Shipper {
                     upload.cancel.close();
                     self.base = None;
                 }
+                self.pruner = Pruner::default();
                 match led {
                     Ok(true) => break,
                     Ok(false) => continue,
@@ -197,11 +200,17 @@ impl Shipper {
             }
             if is_last {
                 self.end_base().await;
+                if let Err(e) = self.pruner.finish().await {
+                    self.bases.failed(&backups, &e);
+                }
                 return Ok(true);
             }
             self.pause(pause).await;
             if self.upload.as_ref().is_some_and(|upload| upload.task.is_finished()) {
                 self.end_base().await;
+            }
+            if let Err(e) = self.pruner.poll().await {
+                self.bases.failed(&backups, &e);
             }
             // Members share the cluster's folder.
             if self.writer.timeline != backups.replica.identity.cluster_hex()
@@ -404,7 +413,7 @@ impl Shipper {
         Ok(())
     }
 
-    /// Waits for the running base upload, if any, and deletes expired backups.
+    /// Waits for the running base upload, if any, and has expired backups deleted.
     async fn end_base(&mut self) {
         let Some(upload) = &mut self.upload else { return };
         let uploaded = (&mut upload.task).await.unwrap_or_else(|_| Err(task_failed()));
@@ -426,10 +435,8 @@ impl Shipper {
                 .about(backups.replica.node_id())
                 .at(name.to.index),
         );
-        match self.writer.prune().await {
-            Ok(()) => self.bases.succeeded(&backups),
-            Err(e) => self.bases.failed(&backups, &e),
-        }
+        self.bases.succeeded(&backups);
+        self.pruner.request(&self.writer, name.to.index);
     }
 }
 

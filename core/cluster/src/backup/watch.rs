@@ -58,7 +58,7 @@ impl Watch {
         if self.listed.is_some_and(|at| env::since(at) < Check::interval(options)) {
             return Ok(());
         }
-        let catalog = archive.catalog(&backups.timeline()).await?;
+        let catalog = archive.recent(&backups.timeline(), None).await?;
         let mut progress = backups.progress.lock();
         if !is_uploading(backups) {
             progress.set_from(&catalog);

@@ -1,4 +1,4 @@
-//! [`BackupWriter`]: copies the database and the log to the store, and deletes expired backups.
+//! [`BackupWriter`]: copies the database and the log to the store.
 
 use std::fs::File;
 use std::io::Write;
@@ -278,22 +278,7 @@ impl BackupWriter {
         if self.archive.relatives(&self.timeline).await?.is_empty() {
             return Ok(());
         }
-        self.claim(&mut self.archive.family(&self.timeline).await?).await
-    }
-
-    pub(super) async fn prune(&self) -> Result<()> {
-        // Keep objects written before `timestamped` was turned off.
-        if !self.options.timestamped {
-            return Ok(());
-        }
-        let catalog = self.archive.catalog(&self.timeline).await?;
-        let surplus = catalog.surplus(self.options.keep as usize);
-        if surplus.is_empty() || self.last_shared_write(&catalog).await?.is_none() {
-            return Ok(());
-        }
-        // A newer leader may depend on objects that this node considers expired.
-        self.confirm().await?;
-        self.archive.remove(&surplus).await
+        self.claim(&mut self.archive.recent_family(&self.timeline, None).await?).await
     }
 }
 
