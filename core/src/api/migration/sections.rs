@@ -143,6 +143,10 @@ impl Sections {
             ["down" | "downs"] => Some(Section::Down),
             [word] if is_down(word) && self.has_up_marker => Some(Section::Down),
             [word] if is_down(word) => Some(Section::Unclear),
+            ["down", word] | [word, "down"] if is_down(word) => Some(Section::Down),
+            [word, ..] if is_down(word) && self.has_up_marker && is_label(word) => {
+                Some(Section::Unclear)
+            }
             ["down", ..] if self.has_up_marker || is_label("down") => Some(Section::Unclear),
             // It could end a down section that comes first.
             ["up", ..]
