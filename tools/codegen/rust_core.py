@@ -53,7 +53,7 @@ def flag_settings(option: Field) -> str:
     if option.kind == "duration":
         settings.append("value_parser = seconds")
     if option.repeated:
-        settings.append("value_delimiter = ','")
+        settings.append("value_delimiter = ',', value_parser = item::<String>")
     return ", ".join([*settings, "hide_short_help = true"])
 
 
@@ -86,6 +86,7 @@ def flag_value(option: Field) -> str:
 def cli():
     options = [each for each in OPTIONS if each.name not in OWN_FLAGS and each.kind != "struct"]
     yield "use std::path::PathBuf;\nuse std::time::Duration;\n\nuse crate::duration::seconds;"
+    yield "use crate::environment::item;"
     yield "\n#[derive(Debug, Default, PartialEq, clap::Args)] pub struct Flags {"
     for option in options:
         yield from flag(option)

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::duration::seconds;
+use crate::environment::item;
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 pub struct Flags {
@@ -22,13 +23,13 @@ pub struct Flags {
     /// this option never bootstraps a new cluster. A service name such as
     /// `_quorumlite._tcp.example.com` stands for the nodes in its DNS SRV records. The second
     /// node of a cluster votes only once a third has joined, or after `Node.promote`.
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', hide_short_help = true)]
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = item::<String>, hide_short_help = true)]
     pub join: Option<Vec<String>>,
     /// The addresses of all initial nodes of the cluster, including this one. Give each node
     /// the same list. They may start in any order. The first start needs all of them; later
     /// starts need only a majority. With `bootstrap_expect`, one DNS name can stand for all of
     /// them.
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', hide_short_help = true)]
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = item::<String>, hide_short_help = true)]
     pub peers: Option<Vec<String>>,
     /// Lets anyone who can reach the port read and write, over unencrypted TCP. Otherwise a
     /// node without credentials talks only to the same operating system user, on loopback.
@@ -104,11 +105,11 @@ pub struct Flags {
     pub http_client_ca: Option<PathBuf>,
     /// The origins of web pages that may call the HTTP API (CORS), such as
     /// `https://app.example.com`. By default only the console may.
-    #[arg(long, value_delimiter = ',', hide_short_help = true)]
+    #[arg(long, value_delimiter = ',', value_parser = item::<String>, hide_short_help = true)]
     pub http_origins: Option<Vec<String>>,
     /// Additional host names under which clients reach the HTTP server, such as that of a
     /// proxy.
-    #[arg(long, value_delimiter = ',', hide_short_help = true)]
+    #[arg(long, value_delimiter = ',', value_parser = item::<String>, hide_short_help = true)]
     pub http_hosts: Option<Vec<String>>,
     /// Keeps the HTTP API from converting values under `rqlite_defaults`. Without that option,
     /// it converts none.
@@ -356,6 +357,8 @@ pub struct Status {
     pub wal_bytes: u64,
     pub wal_warning: Option<String>,
     pub files_warning: Option<String>,
+    pub certificate_warning: Option<String>,
+    pub certificate_seconds_left: Option<u64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -418,6 +421,8 @@ impl From<quorumlite::Status> for Status {
             wal_bytes: from.wal_bytes,
             wal_warning: from.wal_warning,
             files_warning: from.files_warning,
+            certificate_warning: from.certificate_warning,
+            certificate_seconds_left: from.certificate_seconds_left,
         }
     }
 }

@@ -144,7 +144,8 @@ impl StoreOptions {
     }
 
     fn old_keys(&self) -> Result<Vec<String>> {
-        for files in [self.backup_old_key_file.clone(), list_in(OLD_KEY_FILE)?] {
+        let listed = list_in(OLD_KEY_FILE)?.iter().map(|file| file.trim().into()).collect();
+        for files in [self.backup_old_key_file.clone(), listed] {
             if !files.is_empty() {
                 return files.iter().map(|file| read_key(file)).collect();
             }
@@ -154,9 +155,9 @@ impl StoreOptions {
 }
 
 /// The items of a variable, which commas separate.
-fn list_in<T: From<String>>(name: &str) -> Result<Vec<T>> {
+fn list_in(name: &str) -> Result<Vec<String>> {
     let items = variable(name)?.unwrap_or_default();
-    Ok(items.split_terminator(',').map(|item| item.to_owned().into()).collect())
+    Ok(items.split_terminator(',').map(String::from).collect())
 }
 
 /// A key that is not valid Unicode must not be treated as absent.

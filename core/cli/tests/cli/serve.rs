@@ -151,3 +151,58 @@ fn a_shell_that_joins_gets_no_vote() {
     drop(reader);
     filler.join().expect("it ends with the pipe");
 }
+
+#[test]
+fn a_list_may_have_blanks_after_its_commas() {
+    let home = tempfile::tempdir().expect("a directory");
+    let addresses = [free_address(), free_address(), free_address()];
+    let accepted = home.path().join("accepted");
+    std::fs::write(&accepted, "another secret for tests").expect("a file");
+    let start = |i: usize| {
+        let dir = home.path().join(i.to_string());
+        let mut command = member("serve --json", &dir, &format!("--listen {}", addresses[i]));
+        command.env("QUORUMLITE_PEERS", addresses.join(", "));
+        command.env("QUORUMLITE_ACCEPTED_SECRET_FILE", format!("{0}, {0}", accepted.display()));
+        Served::spawn(command)
+    };
+    let _nodes = [0, 1, 2].map(start);
+    let begun = Instant::now();
+    loop {
+        let mut health = quorumlite("health --can-stop");
+        health.arg(home.path().join("0"));
+        let (status, out, err) = outcome(&run(health, ""));
+        if status == Some(0) {
+            break;
+        }
+        assert!(begun.elapsed() < TEST_TIMEOUT, "{out}{err}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn what_an_env_file_leaves_in_a_path_is_named_and_nothing_is_created() {
+    let home = tempfile::tempdir().expect("a directory");
+    let refuses = |mut command: Command, cause: &str| {
+        command.current_dir(&home);
+        let (status, _, err) = outcome(&run(command, ""));
+        assert!(status != Some(0) && err.contains(cause), "{cause}: {err}");
+        assert_eq!(std::fs::read_dir(&home).expect("a listing").count(), 0);
+    };
+    for (name, value, cause) in [
+        ("DIR", "\"/data\"", "begins with a quote"),
+        ("DIR", "data\r", "has a carriage return"),
+        ("DIR", "data ", "begins or ends with a blank"),
+        ("BACKUPS", "~/backups", "begins with ~"),
+        ("DATABASES", "a.db:'b.db'", "begins with a quote"),
+    ] {
+        // Unlike `serve`, this ends if the value is accepted.
+        let mut command = quorumlite("shell data");
+        command.env(format!("QUORUMLITE_{name}"), value);
+        refuses(command, &format!("QUORUMLITE_{name} {cause}"));
+    }
+    for (dir, cause) in [("\"/data\"", "is in quotes"), ("data\r", "has a carriage return")] {
+        let mut command = quorumlite("shell");
+        command.arg(dir);
+        refuses(command, cause);
+    }
+}

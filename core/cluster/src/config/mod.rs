@@ -151,7 +151,7 @@ impl Config {
     ///
     /// Service names need the Cargo feature `dns-srv`, which is on by default.
     pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.join = addresses.into_iter().map(Into::into).collect();
+        self.join = addresses.into_iter().map(|each| each.into().trim().to_owned()).collect();
         self
     }
 
@@ -159,7 +159,7 @@ impl Config {
     /// same list. They may start in any order. The first start needs all of them; later starts need
     /// only a majority. With `bootstrap_expect`, one DNS name can stand for all of them.
     pub fn peers(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.peers = addresses.into_iter().map(Into::into).collect();
+        self.peers = addresses.into_iter().map(|each| each.into().trim().to_owned()).collect();
         self
     }
 

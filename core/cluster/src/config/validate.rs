@@ -4,6 +4,7 @@
 mod weak_secrets;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use quorumlite_base::address::{split_address, validate_node_id};
 use quorumlite_base::error::{Error, ErrorCode, Result};
@@ -83,6 +84,7 @@ impl Config {
                 "the path of the data directory is empty; pass a path such as \"data/n1\"",
             ));
         }
+        validate_new_directory(&self.dir)?;
         if let Some(id) = &self.node_id {
             validate_node_id(id)?;
         }
@@ -401,8 +403,32 @@ pub(super) fn digest(value: &dyn std::fmt::Debug) -> Vec<u8> {
     Sha256::digest(format!("{value:?}")).to_vec()
 }
 
+/// Refuses to create a directory whose path has kept the quotes or the line end of an env file.
+fn validate_new_directory(dir: &Path) -> Result<()> {
+    let text = dir.to_string_lossy();
+    // The path is absolute by now, so the opening quote begins one of its parts.
+    let is_quoted = |quote: char| {
+        text.ends_with(quote) && dir.iter().any(|part| part.to_string_lossy().starts_with(quote))
+    };
+    let flaw = if text.contains('\r') || text.ends_with('\n') {
+        "has a carriage return or a line break"
+    } else if is_quoted('"') || is_quoted('\'') {
+        "is in quotes"
+    } else {
+        return Ok(());
+    };
+    if dir.exists() {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "the path {text:?} of the data directory {flaw}: correct the file or variable that it \
+         comes from. If you mean this name, create the directory first"
+    )))
+}
+
 fn validate_address(option: &str, address: &str, allow_port_zero: bool) -> Result<()> {
-    match split_address(address) {
+    let is_stray = |c: char| c.is_whitespace() || matches!(c, ',' | '"' | '\'');
+    match split_address(address).filter(|_| !address.contains(is_stray)) {
         Some((_, 0)) if !allow_port_zero => {}
         Some(_) => return Ok(()),
         None => {}
