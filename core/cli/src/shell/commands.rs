@@ -166,6 +166,7 @@ impl Shell {
             }
             ("separator", [column, row @ ..]) if row.len() <= 1 => {
                 self.style.column_separator = column.to_string();
+                self.style.is_separator_chosen = true;
                 if let [row] = row {
                     self.style.row_separator = row.to_string();
                 }

@@ -1,13 +1,15 @@
 //! `.import`: rows from a file with separated values.
 
+use std::fmt::Display;
 use std::fs::File;
-use std::io;
+use std::io::BufReader;
 use std::path::Path;
 
 use quorumlite::{Params, Value};
 
 use super::Shell;
 use super::format::identifier;
+use super::layout::Layout;
 use super::separated::Separated;
 use crate::failure::{Failure, print_error};
 
@@ -38,13 +40,11 @@ impl Shell {
         };
         let delimiter = self.delimiter(name, is_csv)?;
         let file = File::open(name).map_err(|e| unreadable(name, e))?;
-        let mut rows = Separated::new(file, delimiter).map_err(|e| unreadable(name, e))?;
-        for _ in 0..skip {
-            rows.next().map_err(|e| unreadable(name, e))?;
-        }
+        let rows =
+            Separated::new(BufReader::new(file), delimiter).map_err(|e| unreadable(name, e))?;
         let columns = self.columns(table)?;
         self.wait(self.session.execute("SAVEPOINT import", ()))?;
-        let imported = self.insert_rows(name, rows, table, columns);
+        let imported = self.insert_rows(name, rows, delimiter.into(), skip, table, columns);
         let imported =
             imported.and_then(|()| self.wait(self.session.execute("RELEASE import", ())));
         if imported.is_err() {
@@ -60,19 +60,32 @@ impl Shell {
     fn insert_rows(
         &self,
         name: &str,
-        mut rows: Separated<File>,
+        mut rows: Separated<BufReader<File>>,
+        separator: char,
+        skip: usize,
         table: &str,
-        mut columns: usize,
+        columns: usize,
     ) -> Result<(), Failure> {
+        let refused = |cause: String| unreadable(name, cause);
         let mut next = || rows.next().map_err(|e| unreadable(name, e));
-        if columns == 0 {
-            let Some(header) = next()? else { return Ok(()) };
-            self.wait(self.session.execute(create(table, &header), ()))?;
-            columns = header.len();
+        let mut skipped = None;
+        for _ in 0..skip {
+            let Some(row) = next()? else { break };
+            skipped = Some(row);
         }
+        let mut layout = Layout::new(separator, columns);
+        while layout.columns == 0 {
+            let header = next()?.ok_or_else(|| unreadable(name, "no line names the columns"))?;
+            if !header.is_empty_line() {
+                let names;
+                (layout, names) = Layout::from_header(separator, header).map_err(refused)?;
+                self.wait(self.session.execute(create(table, &names), ()))?;
+                skipped = None;
+            }
+        }
+        let columns = layout.columns;
         let marks = vec!["?"; columns].join(",");
         let insert = format!("INSERT INTO {} VALUES({marks})", identifier(table));
-        let mut uneven = 0;
         loop {
             let mut batch = Vec::new();
             let mut bytes = 0;
@@ -80,8 +93,11 @@ impl Shell {
                 && bytes < BYTES
                 && let Some(row) = next()?
             {
+                if let Some(skipped) = skipped.take_if(|_| !row.is_empty_line()) {
+                    layout.check_skipped(&skipped, &row).map_err(refused)?;
+                }
+                let Some(row) = layout.fit(row).map_err(refused)? else { continue };
                 bytes += columns * size_of::<Value>() + row.iter().map(String::len).sum::<usize>();
-                uneven += usize::from(row.len() != columns);
                 batch.push(values(row, columns));
             }
             if batch.is_empty() {
@@ -89,24 +105,32 @@ impl Shell {
             }
             self.wait(self.session.execute_many(&*insert, batch))?;
         }
-        if uneven > 0 {
+        if let Some((line, count)) = layout.short {
             print_error(format_args!(
-                "{name}: {uneven} rows do not have the {columns} values of the table: missing \
-                 values are NULL, and extra values were ignored"
+                "{name}: {count} rows do not have the {columns} values of the table, the first in \
+                 line {line}: missing values are NULL"
             ));
         }
         Ok(())
     }
 
-    /// The delimiter implied by the file extension, or else the current column separator.
+    /// The separator that the user has chosen, or else that of the file extension or the mode.
     fn delimiter(&self, name: &str, is_csv: bool) -> Result<u8, Failure> {
         let ending = Path::new(name).extension().unwrap_or_default();
-        match self.style.column_separator.as_bytes() {
-            _ if is_csv || ending.eq_ignore_ascii_case("csv") => Ok(b','),
+        let current = match self.style.column_separator.as_bytes() {
+            [b'"' | b'\r' | b'\n'] => None,
+            [separator] => Some(*separator),
+            _ => None,
+        };
+        match current {
+            _ if is_csv => Ok(b','),
+            Some(separator) if self.style.is_separator_chosen => Ok(separator),
+            _ if ending.eq_ignore_ascii_case("csv") => Ok(b','),
             _ if ending.eq_ignore_ascii_case("tsv") => Ok(b'\t'),
-            [separator] => Ok(*separator),
-            _ => Err(Failure::usage(
-                "the separator must be one character: use --csv, or set it with .separator",
+            Some(separator) => Ok(separator),
+            None => Err(Failure::usage(
+                "the separator must be one character, and no quote or line end: use --csv, or set \
+                 it with .separator",
             )),
         }
     }
@@ -127,12 +151,12 @@ fn create(table: &str, header: &[String]) -> String {
     format!("CREATE TABLE {}({})", identifier(table), columns.join(", "))
 }
 
-/// Pads the row with NULL or truncates it to `columns` values.
+/// Pads the row with NULL to `columns` values.
 fn values(row: Vec<String>, columns: usize) -> Params {
     let mut row = row.into_iter();
     Params::Positional((0..columns).map(|_| row.next().into()).collect())
 }
 
-fn unreadable(name: &str, error: io::Error) -> Failure {
+fn unreadable(name: &str, error: impl Display) -> Failure {
     Failure::usage(format!("{name} cannot be read: {error}"))
 }

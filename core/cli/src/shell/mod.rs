@@ -12,6 +12,7 @@ mod import;
 mod input;
 mod interrupts;
 mod keywords;
+mod layout;
 mod schema;
 mod separated;
 
@@ -52,6 +53,7 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     };
     let mut style = Style::new(args.mode.unwrap_or(default));
     style.headers = (args.header || args.noheader).then_some(args.header);
+    style.is_separator_chosen = args.separator.is_some();
     style.column_separator = args.separator.unwrap_or(style.column_separator);
     style.row_separator = args.newline.unwrap_or(style.row_separator);
     style.null = args.nullvalue.unwrap_or_default();

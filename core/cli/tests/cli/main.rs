@@ -10,6 +10,7 @@ mod feeds;
 mod http;
 #[cfg(feature = "http")]
 mod http_users;
+mod import;
 mod maintenance;
 mod membership;
 mod restore;

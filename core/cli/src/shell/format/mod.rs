@@ -27,6 +27,8 @@ pub struct Style {
     pub headers: Option<bool>,
     pub null: String,
     pub column_separator: String,
+    /// Whether the user has set the column separator, as opposed to a mode.
+    pub is_separator_chosen: bool,
     pub row_separator: String,
     /// The widths of the first columns: 0 is automatic, and a negative width aligns right.
     pub widths: Vec<i16>,
@@ -44,6 +46,7 @@ impl Style {
             headers: None,
             null: String::new(),
             column_separator: "|".to_string(),
+            is_separator_chosen: false,
             row_separator: "\n".to_string(),
             widths: Vec::new(),
             table: "table".to_string(),
@@ -65,6 +68,7 @@ impl Style {
             _ => return,
         };
         self.column_separator = column.to_string();
+        self.is_separator_chosen &= matches!(mode, Mode::Column | Mode::Line);
         self.row_separator = row.to_string();
     }
 
