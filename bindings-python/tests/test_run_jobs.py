@@ -1,15 +1,17 @@
 """`run --if-active`: a cron job that is installed on all machines."""
 
 import os
+import shlex
 import signal
 import subprocess
 import sys
 
 import pytest
 from conftest import HANG
-from machines import TOOL, Machine, eventually, find_active
+from machines import TOOL, Machine, eventually, find_active, is_alive
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and process groups")
+linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux tracks descendants")
 
 IDLE = "import time; print('started'); time.sleep(600)"
 JOB = """
@@ -126,3 +128,53 @@ def test_instances_on_all_machines_are_refused(alone: Machine) -> None:
     status, output = run_job(alone)
     assert status != 0
     assert "--instances all" in output
+
+
+@linux
+@pytest.mark.parametrize(
+    ("flag", "helper"),
+    [
+        ("--once", "setsid sleep 600"),
+        ("--if-active", "(trap '' TERM; exec sleep 600)"),
+    ],
+)
+def test_a_job_that_leaves_a_helper_returns_its_status(
+    alone: Machine, flag: str, helper: str
+) -> None:
+    alone.start(IDLE)
+    eventually(alone.is_active)
+    job = f"{helper} & echo $!; exit 7"
+    done = alone.call(*TOOL, "run", "--database", "app.db", flag, "--", "sh", "-c", job)
+    assert done.returncode == 7, done.stderr
+    assert "idle processes that it has left (sleep)" in done.stderr
+    eventually(lambda: not is_alive(int(done.stdout)))
+    assert alone.is_active()
+
+
+@linux
+def test_a_helper_of_a_migration_does_not_keep_the_application_from_starting(
+    alone: Machine,
+) -> None:
+    alone.start(IDLE, "--before", "setsid sleep 600 &")
+    alone.wait_for("started")
+    assert "idle processes that it has left (sleep)" in alone.output()
+
+
+@linux
+@pytest.mark.parametrize(
+    "program",
+    [
+        f"{JOB}db.close()\nwhile not os.path.exists('finish'): time.sleep(0.5)\n{JOB}",
+        f"while not os.path.exists('finish'): sum(range(200_000)); time.sleep(0.02)\n{JOB * 2}",
+    ],
+    ids=["has_used_the_database", "computes"],
+)
+def test_work_that_a_job_leaves_in_the_background_is_finished(alone: Machine, program: str) -> None:
+    worker = shlex.join([sys.executable, "-c", f"import os, time\n{program}"])
+    job = f"sleep 600 & {worker} & exit 7"
+    alone.variables.clear()
+    alone.spawn("run", "--database", "app.db", "--once", "--", "sh", "-c", job)
+    alone.wait_for("stays for its background processes")
+    (alone.folder / "finish").touch()
+    assert alone.process.wait(HANG) == 7
+    assert alone.query("SELECT count(*) FROM job") == ["2"]

@@ -12,6 +12,7 @@ use quorumlite::supervision::{Fence, Instance};
 use super::args::RunArgs;
 use super::command_exit::CommandExit;
 use super::held_node::{Duty, HeldNode};
+use super::leftovers::Leftovers;
 use super::monitor::{Condition, Monitor};
 use super::probe::Prober;
 use super::process::{ProcessTree, Signals};
@@ -38,6 +39,8 @@ const MAX_TIME_WITHOUT_MAJORITY: Duration = Duration::from_secs(9);
 const MAX_TIME_WITH_FAULT: Duration = Duration::from_secs(1);
 /// When to say that background processes keep `run` from returning.
 const BACKGROUND_NOTICE: Duration = Duration::from_secs(1);
+/// The same for a job, whose idle helpers have been ended by then.
+const JOB_BACKGROUND_NOTICE: Duration = Duration::from_secs(10);
 /// When to say that the command waits for its files.
 const FILES_NOTICE: Duration = Duration::from_secs(3);
 
@@ -136,8 +139,22 @@ pub async fn run(
                 intent.answers = prober.as_ref().map(Prober::answers);
                 intent.denial = guard.as_ref().map(|guard| guard.denial.clone());
             });
-            let running =
-                Running { tree, fence, kind, prober, exit, exited: None, end: None, kill_at: None };
+            // An application may be an idle daemon, and so may anything that has a probe.
+            let is_job = kind == Kind::Before
+                || args.once
+                || matches!(held.duty, Duty::Beside | Duty::Job(_));
+            let leftovers = (is_job && prober.is_none()).then(|| Leftovers::new(dir));
+            let running = Running {
+                tree,
+                fence,
+                kind,
+                prober,
+                leftovers,
+                exit,
+                exited: None,
+                end: None,
+                kill_at: None,
+            };
             running.wait(held, monitor, signals, &mut writers).await
         }
         Some(Err(error)) => {
@@ -222,6 +239,8 @@ struct Running {
     fence: Option<Fence>,
     kind: Kind,
     prober: Option<Prober>,
+    /// `None` unless the command is a job, which is meant to end.
+    leftovers: Option<Leftovers>,
     exit: CommandExit,
     /// The command's own status, and when it ended. Its descendants may still run.
     exited: Option<(ExitStatus, Instant)>,
@@ -242,6 +261,8 @@ impl Running {
         let mut is_terminated = false;
         let mut has_noticed = false;
         let mut has_killed = false;
+        let notice =
+            if self.leftovers.is_some() { JOB_BACKGROUND_NOTICE } else { BACKGROUND_NOTICE };
         loop {
             tokio::select! {
                 exited = self.tree.next() => {
@@ -300,6 +321,10 @@ impl Running {
                         }
                         self.kill_within(stop_time);
                     }
+                    if let Some(names) = self.idle_helpers() {
+                        say(format!("the command has exited: ending the idle processes that it has left ({names})")).await;
+                        self.terminate(SHORT_STOP_TIME);
+                    }
                     if self.fence.is_some() {
                         self.tree.keep_alive();
                     }
@@ -319,7 +344,7 @@ impl Running {
                     }
                     None => {}
                 }
-            } else if self.exited.is_some_and(|(_, at)| at.elapsed() > BACKGROUND_NOTICE)
+            } else if self.exited.is_some_and(|(_, at)| at.elapsed() > notice)
                 && !std::mem::replace(&mut has_noticed, true)
             {
                 say("the command has exited, and `run` stays for its background processes").await;
@@ -337,6 +362,12 @@ impl Running {
                 End::Failed { reason: "the command was killed".to_owned(), status: 137 }
             }
         }
+    }
+
+    /// The names of the processes that a job has left, if they are idle and not being ended yet.
+    fn idle_helpers(&mut self) -> Option<String> {
+        let is_waiting = self.exited.is_some() && self.kill_at.is_none();
+        self.leftovers.as_mut().filter(|_| is_waiting)?.idle(&self.exit)
     }
 
     /// Why the application counts as failed, unless it is being ended anyway.

@@ -15,6 +15,8 @@ mod health_route;
 mod held_node;
 mod instance;
 mod job;
+#[cfg_attr(not(target_os = "linux"), path = "no_leftovers.rs")]
+mod leftovers;
 mod lifecycle;
 mod monitor;
 pub mod move_command;

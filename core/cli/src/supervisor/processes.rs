@@ -19,6 +19,8 @@ const LOCK_OFFSET: u64 = 1 << 30;
 const LISTENING: &str = "0A";
 /// The flags of a listening socket in `/proc/net/unix`.
 const ACCEPTING: &str = "00010000";
+/// The file of the data directory that a process maps when it first opens a database.
+const SHARED_MEMORY: &str = "quorumlite-shm";
 
 pub struct Processes(Vec<Process>);
 
@@ -39,6 +41,16 @@ struct Process {
 pub struct Program {
     id: u32,
     pub name: String,
+}
+
+/// What a process of the command does.
+pub struct Activity {
+    pub name: String,
+    /// The processor time of the process and of its children that have ended.
+    pub ticks: u64,
+    pub waits_for_disk: bool,
+    /// It has opened a database, and may have closed it since.
+    pub uses_node: bool,
 }
 
 /// How a descriptor of a database file is used.
@@ -97,6 +109,23 @@ impl Processes {
             let files = process.descriptors.iter().filter(|(_, path)| path.is_absolute());
             files.map(move |(number, path)| Descriptor { process, number, path })
         })
+    }
+
+    /// Those of the command's processes, whose node has the data directory `dir`.
+    pub fn activities(&self, dir: &Path) -> Vec<Activity> {
+        let shared_memory = dir.join(SHARED_MEMORY);
+        let activity = |process: &Process| {
+            let stat = read(folder(process.id).join("stat"));
+            // The state is the third field, and the four times begin at the fourteenth.
+            let mut fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+            let waits_for_disk = fields.next() == Some("D");
+            let ticks = fields.skip(10).take(4).filter_map(|time| time.parse::<u64>().ok()).sum();
+            let maps = fs::read(folder(process.id).join("maps")).unwrap_or_default();
+            let uses_node =
+                String::from_utf8_lossy(&maps).contains(&*shared_memory.to_string_lossy());
+            Activity { name: name(process.id), ticks, waits_for_disk, uses_node }
+        };
+        self.0.iter().filter(|process| process.is_supervised).map(activity).collect()
     }
 
     /// The program of the process `id`, if that still runs.
