@@ -52,6 +52,8 @@ def flag_settings(option: Field) -> str:
         settings.append(f'value_name = "{VALUE_NAMES[option.check]}"')
     if option.kind == "duration":
         settings.append("value_parser = seconds")
+    elif option.check == "bytes":
+        settings.append("value_parser = bytes")
     if option.repeated:
         settings.append("value_delimiter = ',', value_parser = item::<String>")
     return ", ".join([*settings, "hide_short_help = true"])
@@ -86,7 +88,7 @@ def flag_value(option: Field) -> str:
 def cli():
     options = [each for each in OPTIONS if each.name not in OWN_FLAGS and each.kind != "struct"]
     yield "use std::path::PathBuf;\nuse std::time::Duration;\n\nuse crate::duration::seconds;"
-    yield "use crate::environment::item;"
+    yield "use crate::environment::item;\nuse crate::size::bytes;"
     yield "\n#[derive(Debug, Default, PartialEq, clap::Args)] pub struct Flags {"
     for option in options:
         yield from flag(option)

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Parses a duration in seconds.
+/// Parses a duration, which is in seconds unless it has a unit.
 pub fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds = text.parse().ok().and_then(|s| Duration::try_from_secs_f64(s).ok());
-    seconds.ok_or_else(|| "expected a number of seconds, such as 2.5".to_string())
+    let expected = "expected a number of seconds, such as 2.5, or units, such as 500ms, 5m or 1h";
+    quorumlite_vfs::parse_duration(text).ok_or_else(|| expected.to_owned())
 }

@@ -73,7 +73,7 @@ pub struct CaptureArgs {
     #[arg(long)]
     snapshot: bool,
     /// The limit for unacknowledged changes, in bytes. Default: 1 GiB.
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES", value_parser = crate::size::bytes)]
     max_bytes: Option<u64>,
     /// Follow the databases that match this name or pattern, including future ones. May be
     /// repeated.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::duration::seconds;
 use crate::environment::item;
+use crate::size::bytes;
 
 #[derive(Debug, Default, PartialEq, clap::Args)]
 pub struct Flags {
@@ -38,7 +39,7 @@ pub struct Flags {
     /// The size in bytes that the Raft log may reach before its applied and durable entries are
     /// purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
     /// used.
-    #[arg(long, value_name = "BYTES", hide_short_help = true)]
+    #[arg(long, value_name = "BYTES", value_parser = bytes, hide_short_help = true)]
     pub max_log_bytes: Option<u64>,
     /// How often this node scrubs its files: from one second to one day, which is the default.
     /// It then verifies all pages in the background, and repairs damaged ones from another
@@ -133,7 +134,7 @@ pub struct Flags {
     /// The limit in bytes for the size of each database. Writes that would make one larger fail
     /// with `SQLITE_FULL`; deleting still works, and makes room for others. The leader's value
     /// applies. By default there is no limit.
-    #[arg(long, value_name = "BYTES", hide_short_help = true)]
+    #[arg(long, value_name = "BYTES", value_parser = bytes, hide_short_help = true)]
     pub max_database_bytes: Option<u64>,
     /// An SQLite file or dump from which a new cluster starts, such as a backup or the file
     /// that an application has used so far. The node that creates the cluster imports it once
@@ -157,7 +158,7 @@ pub struct Flags {
     /// statements and pages. The default is 128 MiB, which is enough for several hundred
     /// databases. A database whose connection was dropped must parse its schema again at its
     /// next use.
-    #[arg(long, value_name = "BYTES", hide_short_help = true)]
+    #[arg(long, value_name = "BYTES", value_parser = bytes, hide_short_help = true)]
     pub max_cache_bytes: Option<u64>,
     /// How long the first start of a member waits for its `peers`, or until it has joined the
     /// cluster at `join`. The default is 60 seconds and the maximum is one day.

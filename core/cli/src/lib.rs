@@ -39,6 +39,7 @@ mod restore;
 mod run;
 mod serve;
 mod shell;
+mod size;
 mod stores;
 mod supervisor;
 #[cfg_attr(windows, path = "system_windows.rs")]

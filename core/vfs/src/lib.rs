@@ -67,5 +67,5 @@ pub use native::Native;
 pub use recorded::{fill_random, with_recorded};
 pub use supervision::Supervision;
 pub use temporary_files::TemporaryFiles;
-pub use variables::Variables;
+pub use variables::{Variables, parse_duration};
 pub use vfs::NAME;

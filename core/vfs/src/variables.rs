@@ -10,7 +10,7 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 /// An option that the program passes takes precedence.
 #[derive(Debug, Clone, Copy)]
 pub struct Variables {
-    /// `QUORUMLITE_TIMEOUT`, which is in seconds.
+    /// `QUORUMLITE_TIMEOUT`, which is in seconds unless it has a unit.
     pub timeout: Option<Duration>,
     /// `QUORUMLITE_CONSISTENCY`.
     pub consistency: Option<Consistency>,
@@ -23,7 +23,7 @@ impl Variables {
         env::variables::check_spelling(&["TIMEOUT", "CONSISTENCY"], &[])?;
         let levels = "a consistency level, such as linearizable";
         Ok(Variables {
-            timeout: read("QUORUMLITE_TIMEOUT", "a positive number of seconds", parse_seconds)?,
+            timeout: read("QUORUMLITE_TIMEOUT", "a duration, such as 2.5 or 1m", parse_seconds)?,
             consistency: read("QUORUMLITE_CONSISTENCY", levels, |text| text.parse().ok())?,
         })
     }
@@ -40,7 +40,18 @@ fn read<T>(name: &str, expected: &str, parse: fn(&str) -> Option<T>) -> Result<O
     Ok(Some(parsed))
 }
 
+/// Parses a number of seconds, or a duration with units, such as `500ms` or `1h30m`. The command
+/// line tool reads the same variables, so it parses with this too.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    match text.parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        // To humantime, `5M` is five months.
+        Err(_) if text.contains('M') => None,
+        Err(_) => humantime::parse_duration(text).ok(),
+    }
+}
+
 fn parse_seconds(text: &str) -> Option<Duration> {
-    let duration = Duration::try_from_secs_f64(text.parse().ok()?).ok()?;
+    let duration = parse_duration(text)?;
     (!duration.is_zero()).then_some(duration.min(env::FOREVER))
 }
