@@ -170,7 +170,8 @@ fn read_folder(folder: &Path) -> Result<Vec<Migration>> {
 fn refuse_nested(folder: &Path, has_version: bool) -> Result<()> {
     let starts_with_digit = |name: &str| name.starts_with(|c: char| c.is_ascii_digit());
     let name = folder.file_name().unwrap_or_default().to_string_lossy();
-    if name.starts_with(['.', '_']) {
+    // Only root can read the `lost+found` of a volume.
+    if name.starts_with(['.', '_']) || name == "lost+found" {
         return Ok(());
     }
     let has_version = has_version || starts_with_digit(&name);
