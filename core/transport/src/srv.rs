@@ -3,6 +3,14 @@
 
 use std::io;
 
+#[cfg(feature = "dns-srv")]
+use {
+    domain::resolv::StubResolver,
+    domain::resolv::stub::conf::{ResolvConf, ResolvOptions},
+    futures_util::StreamExt,
+    futures_util::stream::FuturesOrdered,
+};
+
 use crate::local_network::is_local_network;
 
 /// Whether `address` is a service name such as "_quorumlite._tcp.example.com" rather than
@@ -38,24 +46,58 @@ pub(super) fn no_nodes_error(service: &str) -> io::Error {
 /// The name is invalid or the lookup fails.
 #[cfg(feature = "dns-srv")]
 pub(super) async fn nodes(service: &str) -> io::Result<Vec<String>> {
-    use domain::base::Name;
-    use domain::base::iana::{Rcode, Rtype};
-    use domain::rdata::Srv;
-    use domain::resolv::StubResolver;
-    use domain::resolv::stub::conf::ResolvConf;
-
     if IS_MOBILE {
         return Ok(Vec::new());
     }
-    let invalid =
-        |e: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, e.to_string());
-    let name: Name<Vec<u8>> = service.parse().map_err(|e| invalid(&e))?;
     // This reads a file, so it may block.
-    let servers =
+    let conf =
         quorumlite_base::env::blocking::run(ResolvConf::default).await.map_err(io::Error::other)?;
     #[cfg(feature = "testing")]
-    let servers = test_server::resolver_config().unwrap_or(servers);
-    let answer = StubResolver::from_conf(servers).query((name, Rtype::SRV)).await?;
+    let conf = test_server::resolver_config().unwrap_or(conf);
+    search(service, conf).await
+}
+
+/// The nodes of the first of the [`full_names`] that has any.
+#[cfg(feature = "dns-srv")]
+async fn search(service: &str, conf: ResolvConf) -> io::Result<Vec<String>> {
+    let names = full_names(service, &conf.options);
+    let resolver = StubResolver::from_conf(conf);
+    // Ask for all at once, so that a long search list takes no longer than one name.
+    let mut answers = FuturesOrdered::from_iter(names.iter().map(|name| query(&resolver, name)));
+    let mut failure = None;
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(nodes) if nodes.is_empty() => {}
+            Ok(nodes) => return Ok(nodes),
+            Err(error) => failure = failure.or(Some(error)),
+        }
+    }
+    failure.map_or(Ok(Vec::new()), Err)
+}
+
+/// What `service` may stand for, in the order of resolv.conf(5).
+#[cfg(feature = "dns-srv")]
+fn full_names(service: &str, options: &ResolvOptions) -> Vec<String> {
+    if service.ends_with('.') {
+        return vec![service.to_owned()];
+    }
+    let suffixes = options.search.as_slice().iter().filter(|suffix| !suffix.is_root());
+    let mut names: Vec<_> = suffixes.map(|suffix| format!("{service}.{suffix}")).collect();
+    let is_first = service.matches('.').count() >= options.ndots;
+    names.insert(if is_first { 0 } else { names.len() }, service.to_owned());
+    names
+}
+
+#[cfg(feature = "dns-srv")]
+async fn query(resolver: &StubResolver, name: &str) -> io::Result<Vec<String>> {
+    use domain::base::Name;
+    use domain::base::iana::{Rcode, Rtype};
+    use domain::rdata::Srv;
+
+    let invalid =
+        |e: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, e.to_string());
+    let name: Name<Vec<u8>> = name.parse().map_err(|e| invalid(&e))?;
+    let answer = resolver.query((name, Rtype::SRV)).await?;
     let rcode = answer.header().rcode();
     if !matches!(rcode, Rcode::NOERROR | Rcode::NXDOMAIN) {
         return Err(io::Error::other(format!("the name server returned {rcode}")));
@@ -82,7 +124,7 @@ pub(super) async fn nodes(_service: &str) -> io::Result<Vec<String>> {
 }
 
 /// A name server for tests.
-#[cfg(all(feature = "testing", feature = "dns-srv"))]
+#[cfg(all(any(test, feature = "testing"), feature = "dns-srv"))]
 #[allow(clippy::disallowed_methods, clippy::disallowed_types)]
 pub mod test_server {
     use std::net::SocketAddr;
@@ -165,5 +207,31 @@ mod tests {
         ] {
             assert_eq!(is_service(address), service, "{address}");
         }
+    }
+
+    #[cfg(feature = "dns-srv")]
+    #[test]
+    fn ndots_orders_the_search_list() {
+        let names = |service: &str, ndots: usize| {
+            let mut conf = ResolvConf::new();
+            let text = format!("search a.test b.test.\noptions ndots:{ndots}\n");
+            conf.parse(&mut text.as_bytes()).unwrap();
+            full_names(service, &conf.options).join(" ")
+        };
+        assert_eq!(names("_q._tcp.db", 2), "_q._tcp.db _q._tcp.db.a.test _q._tcp.db.b.test");
+        assert_eq!(names("_q._tcp.db", 5), "_q._tcp.db.a.test _q._tcp.db.b.test _q._tcp.db");
+        assert_eq!(names("_q._tcp.db.", 5), "_q._tcp.db.");
+    }
+
+    #[cfg(feature = "dns-srv")]
+    #[tokio::test]
+    async fn a_service_is_found_through_the_search_list() {
+        test_server::serve("_q._tcp.db.b.test", &[("n1.b.test", 7001)]).await;
+        let mut conf = test_server::resolver_config().unwrap();
+        conf.parse(&mut "search a.test b.test\n".as_bytes()).unwrap();
+        for service in ["_q._tcp.db", "_q._tcp.db.b.test", "_q._tcp.db.b.test."] {
+            assert_eq!(search(service, conf.clone()).await.unwrap(), ["n1.b.test:7001"]);
+        }
+        assert_eq!(search("_q._tcp.db.", conf).await.unwrap(), Vec::<String>::new());
     }
 }
