@@ -556,6 +556,8 @@ pub struct Status {
     pub wal_bytes: f64,
     pub wal_warning: Option<String>,
     pub files_warning: Option<String>,
+    pub certificate_warning: Option<String>,
+    pub certificate_seconds_left: Option<f64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -618,6 +620,8 @@ impl From<quorumlite::Status> for Status {
             wal_bytes: from.wal_bytes as f64,
             wal_warning: from.wal_warning,
             files_warning: from.files_warning,
+            certificate_warning: from.certificate_warning,
+            certificate_seconds_left: from.certificate_seconds_left.map(|v| v as f64),
         }
     }
 }

@@ -422,6 +422,8 @@ pub(crate) struct Status {
     pub wal_bytes: u64,
     pub wal_warning: Option<String>,
     pub files_warning: Option<String>,
+    pub certificate_warning: Option<String>,
+    pub certificate_seconds_left: Option<u64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -484,6 +486,8 @@ impl From<quorumlite::Status> for Status {
             wal_bytes: from.wal_bytes,
             wal_warning: from.wal_warning,
             files_warning: from.files_warning,
+            certificate_warning: from.certificate_warning,
+            certificate_seconds_left: from.certificate_seconds_left,
         }
     }
 }
@@ -830,6 +834,8 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("wal_bytes", self.wal_bytes)?;
         dict.set_item("wal_warning", self.wal_warning)?;
         dict.set_item("files_warning", self.files_warning)?;
+        dict.set_item("certificate_warning", self.certificate_warning)?;
+        dict.set_item("certificate_seconds_left", self.certificate_seconds_left)?;
         Ok(dict)
     }
 }

@@ -504,6 +504,8 @@ pub struct Status {
     pub wal_bytes: u64,
     pub wal_warning: Option<String>,
     pub files_warning: Option<String>,
+    pub certificate_warning: Option<String>,
+    pub certificate_seconds_left: Option<u64>,
 }
 
 impl From<quorumlite::Status> for Status {
@@ -566,6 +568,8 @@ impl From<quorumlite::Status> for Status {
             wal_bytes: from.wal_bytes,
             wal_warning: from.wal_warning,
             files_warning: from.files_warning,
+            certificate_warning: from.certificate_warning,
+            certificate_seconds_left: from.certificate_seconds_left,
         }
     }
 }

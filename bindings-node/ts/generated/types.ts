@@ -562,6 +562,13 @@ export interface Status {
    * are not replicated, that delay commits, or that were set aside.
    */
   filesWarning: string | null;
+  /** A warning if this node's certificate has expired, or will within four weeks. */
+  certificateWarning: string | null;
+  /**
+   * For how many more seconds the chain in the option `cert` is valid. It is 0 once that has
+   * expired, and `null` without the option.
+   */
+  certificateSecondsLeft: number | null;
 }
 
 /** A member of the cluster. */

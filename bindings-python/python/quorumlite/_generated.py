@@ -945,6 +945,11 @@ class Status(Record, Ready):
     files_warning: str | None
     """The problems of ``quorumlite run --files`` on this machine, one on each line: the files
     that are not replicated, that delay commits, or that were set aside."""
+    certificate_warning: str | None
+    """A warning if this node's certificate has expired, or will within four weeks."""
+    certificate_seconds_left: int | None
+    """For how many more seconds the chain in the option ``cert`` is valid. It is 0 once that
+    has expired, and ``None`` without the option."""
 
 
 def make_status(fields: dict[str, Any]) -> Status:
@@ -1006,6 +1011,8 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["wal_bytes"],
         fields["wal_warning"],
         fields["files_warning"],
+        fields["certificate_warning"],
+        fields["certificate_seconds_left"],
     )
 
 

@@ -153,6 +153,11 @@ pub struct Status {
     /// The problems of `quorumlite run --files` on this machine, one on each line: the files that
     /// are not replicated, that delay commits, or that were set aside.
     pub files_warning: Option<String>,
+    /// A warning if this node's certificate has expired, or will within four weeks.
+    pub certificate_warning: Option<String>,
+    /// For how many more seconds the chain in the option `cert` is valid. It is 0 once that has
+    /// expired, and `None` without the option.
+    pub certificate_seconds_left: Option<u64>,
 }
 
 /// The definition and progress of a change feed.

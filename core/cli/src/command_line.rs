@@ -133,8 +133,8 @@ Examples:
         /// Check instead that writes would continue if this node stopped now.
         #[arg(long)]
         can_stop: bool,
-        /// Succeed despite a lost feed or refused backups, which all nodes share. Use this for a
-        /// readiness probe.
+        /// Succeed despite a lost feed, refused backups or an expired certificate, which may
+        /// affect all nodes at once. Use this for a readiness probe.
         #[arg(long, conflicts_with = "can_stop")]
         ready: bool,
         /// How long to wait for the node's answer.

@@ -12,8 +12,8 @@ use crate::feeds::feed_problem;
 use crate::run::threads;
 
 /// Succeeds if a node runs in `dir` and can serve writes, or with `can_stop`, if writes would
-/// continue without it. A lost feed or backups that cannot be complete fail it too, unless it only
-/// asks whether the node is `ready`.
+/// continue without it. A lost feed, backups that cannot be complete or an expired certificate fail
+/// it too, unless it only asks whether the node is `ready`.
 pub fn health(
     dir: &Path,
     can_stop: bool,
@@ -29,8 +29,12 @@ pub fn health(
     let feed_warnings: Vec<_> = status.feeds.iter().filter_map(feed_problem).collect();
     let is_refusal = |error: &&String| error.starts_with(ErrorCode::ConfigBackups.as_str());
     let refused_backups = status.backup_error.as_ref().filter(is_refusal).filter(|_| !ready);
+    let has_expired = status.certificate_seconds_left == Some(0) && !ready;
+    let expired = status.certificate_warning.as_ref().filter(|_| has_expired);
     let loss = lost_feed.as_ref().or(refused_backups);
-    let not_serving = status.not_serving.as_ref().or(status.database_error.as_ref()).or(loss);
+    // An expired certificate comes first, because it causes other faults.
+    let fault = expired.or(status.not_serving.as_ref());
+    let not_serving = fault.or(status.database_error.as_ref()).or(loss);
     match not_serving {
         _ if can_stop && !status.can_stop => {
             let reason = failover_warning.as_deref().unwrap_or("it is a standalone node");
@@ -48,6 +52,7 @@ pub fn health(
             "failures_tolerated": failures_tolerated,
             "failover_warning": failover_warning,
             "feed_warnings": feed_warnings,
+            "certificate_warning": status.certificate_warning,
         });
         return Ok(writeln!(out, "{report}")?);
     }
@@ -61,6 +66,7 @@ pub fn health(
         &status.files_warning,
         &status.backup_error,
         &status.options_warning,
+        &status.certificate_warning,
     ]
     .into_iter()
     .flatten()

@@ -109,6 +109,7 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
         &status.wal_warning,
         &status.backup_error,
         &status.options_warning,
+        &status.certificate_warning,
         &status.damage,
     ];
     for warning in warnings.into_iter().flatten().flat_map(|warning| warning.lines()) {

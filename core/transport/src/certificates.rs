@@ -11,6 +11,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
+use crate::Expiry;
 use crate::tls_config::{Configs, DeviceServer, provider};
 
 /// The minimum time between checks for changed files.
@@ -23,6 +24,8 @@ pub(super) struct Certificates {
     key: PathBuf,
     check_every: Duration,
     loaded: Mutex<Loaded>,
+    /// Apart from `loaded`, whose lock is held during disk I/O.
+    expiry: Mutex<Expiry>,
 }
 
 struct Loaded {
@@ -51,14 +54,20 @@ impl Certificates {
     ) -> Result<Self> {
         // Stamps are taken before reading: a change in between is then seen at the next check.
         let stamps = [stamp(ca), stamp(cert), stamp(key)];
-        let configs = read(ca, cert, key)?;
+        let (configs, expiry) = read(ca, cert, key)?;
         Ok(Certificates {
             ca: ca.to_owned(),
             cert: cert.to_owned(),
             key: key.to_owned(),
             check_every,
             loaded: Mutex::new(Loaded { configs, stamps, checked: env::now() }),
+            expiry: Mutex::new(expiry),
         })
+    }
+
+    /// Of the chain that was last read.
+    pub(super) fn expiry(&self) -> Expiry {
+        self.expiry.lock().clone()
     }
 
     /// The configurations for a new connection. If changed files are unusable (for example, only
@@ -70,10 +79,11 @@ impl Certificates {
             let stamps = [stamp(&self.ca), stamp(&self.cert), stamp(&self.key)];
             if stamps != loaded.stamps {
                 match read(&self.ca, &self.cert, &self.key) {
-                    Ok(configs) => {
+                    Ok((configs, expiry)) => {
                         tracing::info!(cert = %self.cert.display(), "reloaded the certificates");
                         loaded.configs = configs;
                         loaded.stamps = stamps;
+                        *self.expiry.lock() = expiry;
                     }
                     Err(error) => tracing::warn!(
                         %error,
@@ -91,7 +101,7 @@ fn stamp(path: &Path) -> Stamp {
     Some((metadata.modified().ok()?, metadata.len()))
 }
 
-fn read(ca: &Path, cert: &Path, key: &Path) -> Result<Configs> {
+fn read(ca: &Path, cert: &Path, key: &Path) -> Result<(Configs, Expiry)> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates_in("ca", ca)? {
         roots.add(certificate).map_err(|e| bad("ca", ca, &e))?;
@@ -118,9 +128,11 @@ fn read(ca: &Path, cert: &Path, key: &Path) -> Result<Configs> {
         )),
         e => Err(bad("cert", cert, &e)),
     })?;
-    DeviceServer::for_anchors(&roots.roots, chain.clone(), private_key.clone_key())
-        .and_then(|devices| Configs::new(provider, roots, chain, private_key, devices))
-        .map_err(|e| bad("cert", cert, &e))
+    let configs = DeviceServer::for_anchors(&roots.roots, chain.clone(), private_key.clone_key())
+        .and_then(|devices| Configs::new(provider, roots, chain.clone(), private_key, devices))
+        .map_err(|e| bad("cert", cert, &e))?;
+    let expiry = Expiry::of(cert.to_owned(), &chain, &*configs.verifier);
+    Ok((configs, expiry))
 }
 
 fn certificates_in(option: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>> {

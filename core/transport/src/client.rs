@@ -19,6 +19,7 @@ use crate::call::{CallError, Calls, PendingCall};
 use crate::connection::SendQueue;
 use crate::handshake::{self, Established, dial};
 use crate::outgoing::{lost, run, too_large};
+use crate::resolver::{AfterFailure, Resolver};
 use crate::wire::Frame;
 use crate::{Lane, Limits, Link, Local, Peer, Tls};
 
@@ -34,6 +35,7 @@ struct Pool {
     tls: Option<Arc<Tls>>,
     local: Arc<dyn Local>,
     limits: Limits,
+    resolver: Resolver,
     slots: Mutex<Slots>,
     stop: CancellationToken,
     suspended: watch::Sender<bool>,
@@ -104,12 +106,18 @@ impl Client {
             tls,
             local,
             limits,
+            resolver: Resolver::new(AfterFailure::Keep),
             slots: Mutex::default(),
             stop,
             suspended: watch::Sender::default(),
             tasks: TaskTracker::new(),
         };
         Client { pool: Arc::new(pool), _stop: guard }
+    }
+
+    /// `None` for plain TCP.
+    pub fn tls(&self) -> Option<&Arc<Tls>> {
+        self.pool.tls.as_ref()
     }
 
     /// Sends a request and waits for its response; [`Client::send`], then [`PendingCall::wait`].
@@ -219,7 +227,8 @@ impl Client {
     pub async fn link(&self, address: &str) -> Result<Link, Error> {
         let pool = &self.pool;
         let limits = self.pool.limits.on(Lane::Replica);
-        let dialling = dial(address, None, pool.tls.as_deref(), &*pool.local, Lane::Replica);
+        let dialling =
+            dial(address, &pool.resolver, None, pool.tls.as_deref(), &*pool.local, Lane::Replica);
         let dialled = env::timeout(limits.connect, dialling).await;
         let established = dialled.unwrap_or_else(|_| Err(connect_timeout(address)))?;
         Ok(Link::start(established, address.into(), limits, pool.stop.child_token(), &pool.tasks))
@@ -236,7 +245,7 @@ impl Client {
         address: &str,
         node_id: &str,
     ) -> Result<impl Future<Output = Result<Link, Error>>, Error> {
-        let tcp = handshake::connect(address, &*self.pool.local).await?;
+        let tcp = handshake::connect(address, &self.pool.resolver, &*self.pool.local).await?;
         Ok(async move {
             let Pool { tls, local, limits, stop, tasks, .. } = &*self.pool;
             let tls = tls.as_deref();
@@ -293,7 +302,7 @@ impl Client {
     ) -> Result<Peer, CallError> {
         let tls = self.pool.tls.as_deref();
         let local = &*self.pool.local;
-        let dialling = dial(address, expect, tls, local, Lane::Control);
+        let dialling = dial(address, &self.pool.resolver, expect, tls, local, Lane::Control);
         let hello = tokio::select! {
             biased;
             error = self.pool.interrupted() => Err(error),
@@ -465,7 +474,8 @@ impl Pool {
         pause: impl Future,
     ) -> Result<Arc<Connection>, Error> {
         pause.await;
-        let dialling = dial(address, expect, self.tls.as_deref(), &*self.local, lane);
+        let dialling =
+            dial(address, &self.resolver, expect, self.tls.as_deref(), &*self.local, lane);
         let Established { reader, writer, peer } = env::timeout(self.limits.connect, dialling)
             .await
             .unwrap_or_else(|_| Err(connect_timeout(address)))?;

@@ -20,6 +20,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use crate::build::check_compatible;
 use crate::connection::{FrameReader, Reader, Writer, split};
+use crate::resolver::Resolver;
 use crate::same_user::{check_caller, check_listener};
 use crate::tls::{is_not_tls, mismatch, wrong_secret};
 use crate::traffic::Stream;
@@ -49,6 +50,7 @@ pub(super) struct Established {
 /// `Forbidden` if either side refuses, otherwise `Unavailable` (`PEER_UNREACHABLE`).
 pub(super) async fn dial(
     address: &str,
+    resolver: &Resolver,
     expect: Option<&str>,
     tls: Option<&Tls>,
     local: &dyn Local,
@@ -56,13 +58,17 @@ pub(super) async fn dial(
 ) -> Result<Established, Error> {
     let device = tls.and_then(Tls::device);
     device.map_or(Ok(()), |device| device.load(local))?;
-    initiate(connect(address, local).await?, address, expect, tls, local, lane).await
+    initiate(connect(address, resolver, local).await?, address, expect, tls, local, lane).await
 }
 
 /// The first part of [`dial`], which resolves `address` and opens a TCP connection.
-pub(super) async fn connect(address: &str, local: &dyn Local) -> Result<socket::Stream, Error> {
+pub(super) async fn connect(
+    address: &str,
+    resolver: &Resolver,
+    local: &dyn Local,
+) -> Result<socket::Stream, Error> {
     local.check_may_dial(address)?;
-    machines::connect(address).await.map_err(|e| unreachable(address, &e))
+    machines::connect(address, resolver).await.map_err(|e| unreachable(address, &e))
 }
 
 /// The second part of [`dial`], which performs the handshake.

@@ -2,14 +2,19 @@
 //! process-wide cryptography provider, which a library must not install.
 
 use std::fmt::Display;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use reqwest::Url;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use rustls::client::WantsClientCert;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 use rustls_platform_verifier::BuilderVerifierExt;
+
+use crate::resolver::{AfterFailure, Resolver};
 
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -17,7 +22,31 @@ pub fn client(tls: ClientConfig) -> reqwest::ClientBuilder {
     reqwest::Client::builder()
         .user_agent(concat!("quorumlite/", env!("CARGO_PKG_VERSION")))
         .tls_backend_preconfigured(tls)
+        .dns_resolver(HostNames(Arc::new(Resolver::new(AfterFailure::Forget))))
         .http1_only()
+}
+
+struct HostNames(Arc<Resolver>);
+
+impl Resolve for HostNames {
+    fn resolve(&self, name: Name) -> Resolving {
+        let resolver = self.0.clone();
+        Box::pin(async move {
+            // reqwest replaces the port 0 with that of the URL.
+            let found = resolver.resolve(&format!("{}:0", name.as_str())).await?;
+            Ok(Box::new(found.into_iter()) as Addrs)
+        })
+    }
+}
+
+/// Whether `url` means this machine. Its requests must bypass the proxies in the environment, which
+/// would see their credentials, and take the address for their own.
+pub fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default();
+    match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(address) => address.to_canonical().is_loopback() || address.is_unspecified(),
+        Err(_) => host.trim_end_matches('.').rsplit('.').next() == Some("localhost"),
+    }
 }
 
 /// A TLS configuration that trusts `roots`, or by default the system's authorities. Reads files.
@@ -106,5 +135,24 @@ impl PemFile {
 
     fn unusable(&self, path: &Path, reason: impl Display) -> Failure {
         format!("{}=\"{}\" cannot be used: {reason}", self.option, path.display()).into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loopback_has_many_spellings() {
+        let is = |host: &str| is_loopback(&format!("http://{host}:8500").parse().unwrap());
+        for host in ["127.0.0.1", "127.8.0.2", "0.0.0.0", "[::1]", "[::ffff:127.0.0.1]"] {
+            assert!(is(host), "{host}");
+        }
+        for host in ["localhost", "LocalHost.", "consul.localhost"] {
+            assert!(is(host), "{host}");
+        }
+        for host in ["10.0.0.1", "[fd00::1]", "localhost.example.com", "mylocalhost"] {
+            assert!(!is(host), "{host}");
+        }
     }
 }

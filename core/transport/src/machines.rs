@@ -12,6 +12,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::socket;
 
 use crate::local_network::is_local_network;
+use crate::resolver::Resolver;
 use crate::srv::is_service;
 use crate::{local_network, srv};
 
@@ -36,7 +37,7 @@ pub fn pinned_address(address: &str) -> Option<SocketAddr> {
 
 /// Connects to "host:port", or to the socket address after an "@". A name's addresses are tried
 /// concurrently, alternating between IPv4 and IPv6 (RFC 8305, "Happy Eyeballs").
-pub(super) async fn connect(address: &str) -> io::Result<socket::Stream> {
+pub(super) async fn connect(address: &str, resolver: &Resolver) -> io::Result<socket::Stream> {
     if is_service(address) {
         return Err(srv::no_nodes_error(address));
     }
@@ -47,7 +48,9 @@ pub(super) async fn connect(address: &str) -> io::Result<socket::Stream> {
                 Err(io::Error::new(io::ErrorKind::InvalidInput, "not the address of a machine"))
             }
         },
-        None => connect_any(interleave_families(socket::look_up(address).await?)).await,
+        None => {
+            connect_any(interleave_families(resolver.resolve(address).await?.into_iter())).await
+        }
     }
 }
 
@@ -134,6 +137,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
+    use crate::resolver::AfterFailure;
 
     fn at(address: &str) -> SocketAddr {
         address.parse().unwrap()
@@ -190,7 +194,8 @@ mod tests {
         let refused = connect_any(VecDeque::from([closed])).await.err().unwrap();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
         let machine = format!("a-name.invalid:7001@{good}");
-        assert_eq!(peer(connect(&machine).await.unwrap()), Some(good));
-        assert!(connect("a-name.invalid:7001").await.is_err());
+        let resolver = Resolver::new(AfterFailure::Keep);
+        assert_eq!(peer(connect(&machine, &resolver).await.unwrap()), Some(good));
+        assert!(connect("a-name.invalid:7001", &resolver).await.is_err());
     }
 }

@@ -15,7 +15,7 @@ use crate::preauth::TokenKey;
 use crate::tls_config::{Configs, DeviceServer, provider};
 use crate::token::{Token, Trust};
 use crate::wire::Authority;
-use crate::{Security, secret};
+use crate::{Expiry, Security, secret};
 
 /// The most authorities in a token.
 const MAX_AUTHORITIES: usize = 16;
@@ -95,6 +95,21 @@ impl Tls {
     /// `CONFIG_INVALID` if its authorities cannot be used.
     pub fn replace_token(&self, token: Token) -> Result<()> {
         self.device().map_or(Ok(()), |device| device.replace_token(token))
+    }
+
+    /// When this node's own certificates expire, if it has any. Does no I/O.
+    pub fn expiry(&self) -> Option<Expiry> {
+        match &self.0 {
+            Source::Certificates(certificates) => Some(certificates.expiry()),
+            _ => None,
+        }
+    }
+
+    /// Reads the certificate files if they have changed, as a new connection would. Blocks.
+    pub fn reload(&self) {
+        if let Source::Certificates(certificates) = &self.0 {
+            certificates.current();
+        }
     }
 
     /// The authorities that this member trusts now.

@@ -6,6 +6,7 @@ use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, TrustAnchor};
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::preauth::TokenKey;
@@ -16,6 +17,8 @@ use crate::wire::Authority;
 pub(super) struct Configs {
     pub client: Arc<ClientConfig>,
     pub server: Arc<ServerConfig>,
+    /// What `server` checks its clients with.
+    pub verifier: Arc<dyn ClientCertVerifier>,
     /// One for each trusted authority.
     pub devices: Arc<[DeviceServer]>,
 }
@@ -45,7 +48,7 @@ impl Configs {
             .map_err(|e| rustls::Error::General(e.to_string()))?;
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(versions)?
-            .with_client_cert_verifier(verifier)
+            .with_client_cert_verifier(verifier.clone())
             .with_single_cert(chain.clone(), key.clone_key())?;
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)?
@@ -54,7 +57,12 @@ impl Configs {
         // A resumed session would skip verification after the certificates were replaced.
         server.send_tls13_tickets = 0;
         client.resumption = Resumption::disabled();
-        Ok(Configs { client: Arc::new(client), server: Arc::new(server), devices: devices.into() })
+        Ok(Configs {
+            client: Arc::new(client),
+            server: Arc::new(server),
+            verifier,
+            devices: devices.into(),
+        })
     }
 }
 

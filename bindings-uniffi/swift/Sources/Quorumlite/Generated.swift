@@ -758,6 +758,11 @@ public struct Status: Sendable, Hashable {
     /// The problems of `quorumlite run --files` on this machine, one on each line: the files
     /// that are not replicated, that delay commits, or that were set aside.
     public let filesWarning: String?
+    /// A warning if this node's certificate has expired, or will within four weeks.
+    public let certificateWarning: String?
+    /// For how many more seconds the chain in the option `cert` is valid. It is 0 once that has
+    /// expired, and `nil` without the option.
+    public let certificateSecondsLeft: UInt64?
 }
 
 extension Status {
@@ -819,6 +824,8 @@ extension Status {
         walBytes = native.walBytes
         walWarning = native.walWarning
         filesWarning = native.filesWarning
+        certificateWarning = native.certificateWarning
+        certificateSecondsLeft = native.certificateSecondsLeft
     }
 }
 

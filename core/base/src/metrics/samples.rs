@@ -77,6 +77,10 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     if let Some(age) = status.backup_age_us {
         add("quorumlite_backup_age_seconds", "Age of the last full backup.", seconds(age));
     }
+    if let Some(left) = status.certificate_seconds_left {
+        let help = "Time until this node's certificate expires.";
+        add("quorumlite_certificate_remaining_seconds", help, gauge(left));
+    }
     let differ = flag(status.options_warning.is_some());
     add("quorumlite_options_differ", "1 if the voters have different options.", differ);
     add("quorumlite_leader", "1 on the leader.", flag(status.state == "leader"));

@@ -23,6 +23,7 @@ pub(super) struct Observed {
     pub repairs: u64,
     pub space_warning: Option<String>,
     pub options_warning: Option<String>,
+    pub certificate_warning: Option<String>,
     /// The member to which a dial-out replica is connected, or the reason why there is none.
     pub connection: Option<Result<String, String>>,
 }
@@ -117,6 +118,7 @@ impl Observed {
             (&self.damage, &now.damage, REPAIRED),
             (&self.space_warning, &now.space_warning, "this node has enough disk space again"),
             (&self.options_warning, &now.options_warning, "the voters have the same options again"),
+            (&self.certificate_warning, &now.certificate_warning, "the certificate is renewed"),
         ];
         for alarm in alarms {
             match alarm {

@@ -72,6 +72,11 @@ impl Observer {
             }
             self.events.send(event);
         }
+        if let Some(warning) = &now.certificate_warning
+            && before.certificate_warning != now.certificate_warning
+        {
+            tracing::warn!("{warning}");
+        }
         if let Some((id, term)) = &now.leader {
             let mut leaders = self.leaders.lock();
             leaders.insert(*term, id.clone());
@@ -97,6 +102,7 @@ impl Observer {
         let members = self.consensus.membership.members().into_iter();
         let damage = self.consensus.system_database().health().check_sound().err();
         let file_faults = &self.replica.file_faults;
+        let expiry = self.replica.client.tls().and_then(|tls| tls.expiry());
         Observed {
             leader: self.consensus.leadership.leader_in_term(),
             members: members.map(|m| (m.node_id, m.info.address, m.role)).collect(),
@@ -109,6 +115,7 @@ impl Observer {
             repairs: file_faults.repairs(),
             space_warning: self.replica.space_warning(),
             options_warning: self.peers.options_warning(),
+            certificate_warning: expiry.and_then(|expiry| expiry.warning(env::wall_clock())),
             connection: self.replica.uplink.as_ref().map(|uplink| match uplink.connection() {
                 Some(connection) => Ok(connection.link.peer.node_id.clone()),
                 None => Err(self.replica.no_leader().message().to_owned()),
@@ -127,6 +134,7 @@ impl Observer {
 
 /// Watches for leader and membership changes until the node stops.
 pub(crate) fn start(observer: &Arc<Observer>) {
+    watch_certificates(observer);
     let weak = Arc::downgrade(observer);
     let mut watch = observer.consensus.leadership.watch_leader();
     let health = observer.consensus.system_database().health().clone();
@@ -144,6 +152,27 @@ pub(crate) fn start(observer: &Arc<Observer>) {
                 _ = watch.changed(env::now() + MAX_WAIT) => {}
                 _ = condition.changed() => {}
                 _ = findings.changed() => {}
+            }
+        }
+    };
+    env::spawn(task.in_current_span());
+}
+
+/// Notices renewed certificate files, which otherwise only a new connection would read.
+fn watch_certificates(observer: &Arc<Observer>) {
+    let Some(tls) = observer.replica.client.tls().filter(|tls| tls.expiry().is_some()) else {
+        return;
+    };
+    let tls = Arc::downgrade(tls);
+    let weak = Arc::downgrade(observer);
+    let task = async move {
+        loop {
+            env::sleep(env::coalesced_delay(INTERVAL)).await;
+            let Some(tls) = tls.upgrade() else { return };
+            _ = env::blocking::run(move || tls.reload()).await;
+            match weak.upgrade() {
+                Some(observer) if observer.replica.stopped().is_none() => observer.observe(),
+                _ => return,
             }
         }
     };

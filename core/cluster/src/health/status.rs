@@ -96,7 +96,11 @@ impl Reporter {
         let (local, remote) = self.replica.memory().read_lease.reads();
         let write_locks = self.databases.write_locks.status();
         let turn_waiters = self.databases.reads.pool.turns.waiters();
+        let expiry = self.replica.client.tls().and_then(|tls| tls.expiry());
+        let now = env::wall_clock();
         Status {
+            certificate_warning: expiry.as_ref().and_then(|expiry| expiry.warning(now)),
+            certificate_seconds_left: expiry.map(|expiry| expiry.seconds_left(now)),
             write_lock_holder: write_locks.holder,
             write_lock_held_us: write_locks.held_for.map(|held| held.as_micros() as u64),
             write_lock_waiters: write_locks.waiters + turn_waiters as u64,

@@ -241,6 +241,42 @@ fn own(ca: &Path, cert: &Path, key: &Path) -> Result<Option<Arc<Tls>>> {
     })
 }
 
+#[test]
+fn a_chain_expires_with_the_first_certificate_on_its_path() {
+    let ours = authority("ours");
+    let until = |name: &str, year: i32| {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        (params, KeyPair::generate_for(&PKCS_ED25519).unwrap())
+    };
+    let expiry = |own_year: i32, intermediate_year: i32| {
+        let (params, key) = until("unrelated", 1999);
+        let unrelated = params.self_signed(&key).unwrap();
+        let (mut params, key) = until("intermediate", intermediate_year);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let intermediate = params.signed_by(&key, &ours.issuer).unwrap();
+        let issuer = Issuer::new(params, key);
+        let (params, key) = until("n1", own_year);
+        let chain = [params.signed_by(&key, &issuer).unwrap(), intermediate, unrelated];
+        let files = ["n1.pem", "n1.key"].map(|name| ours.dir.path().join(name));
+        fs::write(&files[0], chain.map(|cert| pem("CERTIFICATE", cert.der())).concat()).unwrap();
+        fs::write(&files[1], pem("PRIVATE KEY", &key.serialize_der())).unwrap();
+        own(&ours.ca(), &files[0], &files[1]).unwrap().unwrap().expiry().unwrap()
+    };
+    let new_year_2030 = std::time::UNIX_EPOCH + Duration::from_secs(1_893_456_000);
+    let day = Duration::from_secs(24 * 3600);
+    for expiry in [expiry(2030, 2040), expiry(2040, 2030)] {
+        assert_eq!(expiry.warning(new_year_2030 - 29 * day), None);
+        let warning = expiry.warning(new_year_2030 - 20 * day - day / 2).unwrap();
+        assert!(warning.contains("n1.pem expires within 21 days"), "{warning}");
+        assert_eq!(expiry.seconds_left(new_year_2030), 1);
+        assert_eq!(expiry.seconds_left(new_year_2030 + day), 0);
+        assert!(expiry.warning(new_year_2030 + day).unwrap().contains("has expired"));
+    }
+    assert!(secret("s").unwrap().expiry().is_none());
+}
+
 fn pem(label: &str, der: &[u8]) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = String::new();

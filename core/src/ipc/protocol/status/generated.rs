@@ -122,6 +122,10 @@ pub(crate) struct Status {
     pub wal_warning: Option<String>,
     #[prost(string, optional, tag = "84561073")]
     pub files_warning: Option<String>,
+    #[prost(string, optional, tag = "67885625")]
+    pub certificate_warning: Option<String>,
+    #[prost(uint64, optional, tag = "19640797")]
+    pub certificate_seconds_left: Option<u64>,
 }
 
 impl From<quorumlite_base::status::Status> for Status {
@@ -184,6 +188,8 @@ impl From<quorumlite_base::status::Status> for Status {
             wal_bytes: from.wal_bytes,
             wal_warning: from.wal_warning,
             files_warning: from.files_warning,
+            certificate_warning: from.certificate_warning,
+            certificate_seconds_left: from.certificate_seconds_left,
         }
     }
 }
@@ -400,6 +406,8 @@ impl From<Status> for quorumlite_base::status::Status {
             wal_bytes: from.wal_bytes,
             wal_warning: from.wal_warning,
             files_warning: from.files_warning,
+            certificate_warning: from.certificate_warning,
+            certificate_seconds_left: from.certificate_seconds_left,
         }
     }
 }

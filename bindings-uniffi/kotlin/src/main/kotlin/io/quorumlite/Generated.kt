@@ -796,6 +796,13 @@ public data class Status(
      * that are not replicated, that delay commits, or that were set aside.
      */
     val filesWarning: String?,
+    /** A warning if this node's certificate has expired, or will within four weeks. */
+    val certificateWarning: String?,
+    /**
+     * For how many more seconds the chain in the option `cert` is valid. It is 0 once that has
+     * expired, and `null` without the option.
+     */
+    val certificateSecondsLeft: Long?,
 )
 
 internal fun io.quorumlite.ffi.Status.toPublic() = Status(
@@ -856,6 +863,8 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     walBytes = walBytes.toLong(),
     walWarning = walWarning,
     filesWarning = filesWarning,
+    certificateWarning = certificateWarning,
+    certificateSecondsLeft = certificateSecondsLeft?.toLong(),
 )
 
 /** A member of the cluster. */
