@@ -64,7 +64,7 @@ impl Endpoint {
             let missing = || format!("this node was opened without the credential {name:?}");
             signer = Some(Signer::new(name, options.credentials.get(name).ok_or_else(missing)?)?);
         }
-        Ok(Endpoint { client: client(options)?, signer, webhook })
+        Ok(Endpoint { client: client(&webhook.url, options)?, signer, webhook })
     }
 
     /// Encodes a batch and signs it with the current time.
@@ -124,13 +124,16 @@ fn tls(
     files.load(default_roots)
 }
 
-fn client(options: &WebhookOptions) -> Result<Client, Failure> {
-    let client = http_client::client(tls(options, None)?)
+fn client(url: &str, options: &WebhookOptions) -> Result<Client, Failure> {
+    let mut client = http_client::client(tls(options, None)?)
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(REQUEST_TIMEOUT)
         // A redirect can turn the POST into a GET, whose success would lose the batch.
         .redirect(redirect::Policy::none())
         // The pool's timer would wake an idle node.
         .pool_idle_timeout(None);
+    if http_client::is_loopback(&url.parse()?) {
+        client = client.no_proxy();
+    }
     Ok(client.build()?)
 }
