@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -12,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from authority import Authority
 from conftest import HANG, find_free_port
 from machines import HTTP, TOOL, eventually
 from skips import require_root, skip_without
@@ -155,6 +157,23 @@ def test_the_machines_behind_a_name_form_one_cluster(site: Site, publish: Any, r
     site.start(1, 2, 3, **options)
     site.wait_for(1, "waiting for the peers")
     assert not any(" is ready" in site.output(f"n{number}") for number in (1, 2, 3))
+
+
+def test_a_cluster_of_names_fails_over_with_a_silent_name_server(site: Site, publish: Any) -> None:
+    publish({"db.test": [1, 2, 3]})
+    names = {number: f"n{number}.test:{site.port}" for number in (1, 2, 3)}
+    with socket.socket(type=socket.SOCK_DGRAM) as silent:
+        silent.bind(("127.0.77.54", 53))
+        servers = f"nameserver 127.0.77.54\nnameserver {NAME_SERVER}\n"
+        (site.folder / "resolv.conf").write_text(servers)
+        for number, name in names.items():
+            peers = ",".join(names.values())
+            site.start(number, node_id=number, advertise=name, peers=peers, start_timeout=HANG)
+        site.cluster_of(*names)
+        old = site.status(1)["leader_id"]
+        site.kill(f"n{old}")
+        survivor = min(names.keys() - {int(old)})
+        eventually(lambda: site.status(survivor)["leader_id"] not in (None, old))
 
 
 def test_run_says_what_it_is_waiting_for(site: Site, publish: Any) -> None:
@@ -355,4 +374,47 @@ def test_a_machine_without_credentials_says_so(site: Site, key: str) -> None:
     site.variables = {}
     site.start(1, discovery=key.replace("apps", "other"), bootstrap_expect=3, start_timeout=1)
     assert site.processes["n1"].wait(HANG) == 3
-    assert "it answered 40" in site.output("n1")
+    reason = "it answered 403" if key.startswith("consul") else "user name is empty"
+    assert reason in site.output("n1")
+
+
+def test_a_registry_on_loopback_bypasses_the_proxy(site: Site, key: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as proxy:
+        url = f"http://127.0.0.1:{proxy.getsockname()[1]}"
+        site.variables |= {"HTTP_PROXY": url, "ALL_PROXY": url, "NO_PROXY": "", "no_proxy": ""}
+        site.start(1, 2, discovery=key, bootstrap_expect=2)
+        site.cluster_of(1, 2)
+        proxy.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            proxy.accept()
+
+
+def test_etcd_without_authentication_ignores_the_user(site: Site) -> None:
+    key = start_etcd(site)
+    disable = [etcdctl(), f"--endpoints={key.split('/')[2].split(',')[-1]}", "auth", "disable"]
+    subprocess.run(disable, env=os.environ | site.variables, check=True, timeout=HANG)
+    site.start(1, 2, discovery=key, bootstrap_expect=2)
+    site.cluster_of(1, 2)
+
+
+def test_etcd_takes_the_user_from_a_client_certificate(site: Site) -> None:
+    authority = Authority(site.folder)
+    server = f"127.0.0.1:{find_free_port()}"
+    cert, key = authority.issue("etcd", days=90)
+    flags = [f"--listen-client-urls=https://{server}", f"--advertise-client-urls=https://{server}"]
+    flags += [f"--listen-peer-urls=http://127.0.0.1:{find_free_port()}", "--client-cert-auth"]
+    flags += [f"--trusted-ca-file={authority.ca}", f"--cert-file={cert}", f"--key-file={key}"]
+    site.spawn("registry", program("etcd"), *flags)
+    cert, key = authority.issue("root", days=90)
+    site.variables |= {"ETCDCTL_CACERT": authority.ca, "ETCDCTL_CERT": cert, "ETCDCTL_KEY": key}
+
+    def succeeds(arguments: str) -> bool:
+        command = [etcdctl(), f"--endpoints=https://{server}", *arguments.split()]
+        environment = os.environ | site.variables
+        return subprocess.run(command, env=environment, check=False, timeout=HANG).returncode == 0
+
+    eventually(lambda: succeeds("endpoint health"))
+    for arguments in "user add root:unused", "user grant-role root root", "auth enable":
+        assert succeeds(arguments)
+    site.start(1, 2, discovery=f"etcd+https://{server}/apps/shop", bootstrap_expect=2)
+    site.cluster_of(1, 2)

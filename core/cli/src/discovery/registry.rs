@@ -1,7 +1,8 @@
-//! [`Registry`]: one key in Consul (<https://developer.hashicorp.com/consul/api-docs/kv>) or in etcd
-//! (<https://etcd.io/docs/v3.5/dev-guide/api_grpc_gateway>), through their HTTP APIs.
+//! [`Registry`]: one key in Consul (<https://developer.hashicorp.com/consul/api-docs/kv>) or in [`etcd`].
 //!
 //! Credentials come from the environment variables of each system's own command line tool.
+
+mod etcd;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,8 +12,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorumlite::{Error, ErrorCode, Result};
 use quorumlite_transport::http_client::{self, PemFile, TlsFiles};
-use reqwest::{Client, Method, RequestBuilder, StatusCode, Url, redirect};
-use serde_json::{Value, json};
+use reqwest::{Client, RequestBuilder, StatusCode, Url, redirect};
+use serde_json::Value;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most characters of a response that an error quotes.
@@ -29,7 +30,8 @@ pub struct Registry {
     location: Location,
     /// The index of the server that has answered last.
     current: AtomicUsize,
-    client: Client,
+    /// One for each server.
+    clients: Vec<Client>,
 }
 
 #[derive(PartialEq, Eq, Debug)]
@@ -60,13 +62,30 @@ impl Registry {
         };
         let [ca, cert, key] =
             variables.map(|option| PemFile { option, path: variable(option).map(Into::into) });
-        let tls =
+        let mut tls =
             TlsFiles { ca, cert, key }.load(None).map_err(|e| Error::invalid(e.to_string()))?;
-        // A redirect would take the token to another server.
-        let client =
-            http_client::client(tls).timeout(REQUEST_TIMEOUT).redirect(redirect::Policy::none());
-        let client = client.build().map_err(|e| Error::invalid(e.to_string()))?;
-        Ok(Registry { url: url.to_owned(), location, current: AtomicUsize::new(0), client })
+        let is_grpc = location.system == System::Etcd;
+        if is_grpc {
+            tls.alpn_protocols = vec![b"h2".to_vec()];
+        }
+        let client = |server: &String| {
+            let server = Url::parse(server).map_err(|e| Error::invalid(e.to_string()))?;
+            // A redirect would take the token to another server.
+            let mut client = http_client::client(tls.clone())
+                .timeout(REQUEST_TIMEOUT)
+                .redirect(redirect::Policy::none());
+            if is_grpc {
+                // A request that times out would leave a dead connection in the pool.
+                client = client.http2_prior_knowledge().pool_max_idle_per_host(0);
+            }
+            // A proxy can carry gRPC only in the tunnel that it opens for TLS.
+            if http_client::is_loopback(&server) || (is_grpc && server.scheme() == "http") {
+                client = client.no_proxy();
+            }
+            client.build().map_err(|e| Error::invalid(e.to_string()))
+        };
+        let clients = location.servers.iter().map(client).collect::<Result<_>>()?;
+        Ok(Registry { url: url.to_owned(), location, current: AtomicUsize::new(0), clients })
     }
 
     /// The command with which a user deletes the key.
@@ -84,25 +103,22 @@ impl Registry {
     /// `PEER_UNREACHABLE` if no server has given a usable answer.
     pub async fn get(&self) -> Result<Option<(Vec<u8>, u64)>> {
         let key = &self.location.key;
-        let (entry, value, version) = match self.location.system {
-            System::Consul => {
-                let found = self.call(Method::GET, &format!("kv/{key}?consistent"), &[]).await?;
-                (found[0].clone(), "Value", "ModifyIndex")
+        self.call(|client, server| async move {
+            if self.location.system == System::Etcd {
+                return etcd::Session::open(client, server).await?.get(key).await;
             }
-            System::Etcd => {
-                let range = json!({ "key": STANDARD.encode(key) }).to_string();
-                let found = self.call(Method::POST, "kv/range", range.as_bytes()).await?;
-                (found["kvs"][0].clone(), "value", "mod_revision")
+            let request = client.get(format!("{server}/v1/kv/{key}?consistent"));
+            let found = ask_consul(request, true).await?;
+            let entry = &found[0];
+            if entry.is_null() {
+                return Ok(None);
             }
-        };
-        if entry.is_null() {
-            return Ok(None);
-        }
-        // Both omit an empty value. etcd sends its 64-bit numbers as strings.
-        let value = STANDARD.decode(entry[value].as_str().unwrap_or_default()).ok();
-        let version = entry[version].as_u64().or_else(|| entry[version].as_str()?.parse().ok());
-        let malformed = || Error::new(ErrorCode::PeerUnreachable, "its answer is malformed");
-        value.zip(version).map(Some).ok_or_else(malformed)
+            // An empty value is null.
+            let value = STANDARD.decode(entry["Value"].as_str().unwrap_or_default()).ok();
+            let entry = value.zip(entry["ModifyIndex"].as_u64());
+            entry.map(Some).ok_or_else(|| "its answer is malformed".to_owned())
+        })
+        .await
     }
 
     /// Stores `value` if the key still has `version`, where 0 means that it does not exist. Returns
@@ -114,30 +130,28 @@ impl Registry {
     /// As [`Registry::get`].
     pub async fn compare_and_set(&self, version: u64, value: &[u8]) -> Result<bool> {
         let key = &self.location.key;
-        match self.location.system {
-            System::Consul => {
-                Ok(self.call(Method::PUT, &format!("kv/{key}?cas={version}"), value).await? == true)
+        self.call(|client, server| async move {
+            if self.location.system == System::Etcd {
+                let session = etcd::Session::open(client, server).await?;
+                return session.compare_and_set(key, version, value).await;
             }
-            System::Etcd => {
-                let key = STANDARD.encode(key);
-                let transaction = json!({
-                    "compare": [{ "key": key, "target": "MOD", "mod_revision": version }],
-                    "success": [{ "request_put": { "key": key, "value": STANDARD.encode(value) } }],
-                });
-                let body = transaction.to_string();
-                Ok(self.call(Method::POST, "kv/txn", body.as_bytes()).await?["succeeded"] == true)
-            }
-        }
+            let request = client.put(format!("{server}/v1/kv/{key}?cas={version}"));
+            Ok(ask_consul(request.body(value.to_vec()), false).await? == true)
+        })
+        .await
     }
 
     /// Asks each server in turn, beginning with the last one that has answered.
-    async fn call(&self, method: Method, path: &str, body: &[u8]) -> Result<Value> {
+    async fn call<'a, T, F: Future<Output = std::result::Result<T, String>>>(
+        &'a self,
+        ask: impl Fn(&'a Client, &'a str) -> F,
+    ) -> Result<T> {
         let servers = &self.location.servers;
         let first = self.current.load(Ordering::Relaxed);
         let mut failures = Vec::new();
         for index in (first..servers.len()).chain(0..first) {
             let server = &servers[index];
-            match self.call_server(server, method.clone(), path, body).await {
+            match ask(&self.clients[index], server).await {
                 Ok(answer) => {
                     self.current.store(index, Ordering::Relaxed);
                     return Ok(answer);
@@ -148,39 +162,16 @@ impl Registry {
         let message = format!("{}. Check {}", failures.join("; "), self.location.settings());
         Err(Error::new(ErrorCode::PeerUnreachable, message))
     }
-
-    async fn call_server(
-        &self,
-        server: &str,
-        method: Method,
-        path: &str,
-        body: &[u8],
-    ) -> std::result::Result<Value, String> {
-        let is_read = method == Method::GET;
-        let api = if self.location.system == System::Consul { "v1" } else { "v3" };
-        let mut request = self.client.request(method, format!("{server}/{api}/{path}"));
-        match self.location.system {
-            System::Consul => {
-                if let Some(token) = variable("CONSUL_HTTP_TOKEN") {
-                    request = request.header("X-Consul-Token", token);
-                }
-            }
-            // Its tokens expire, and the calls are rare, so each gets a new one.
-            System::Etcd => {
-                if let Some(login) = etcd_login() {
-                    let url = format!("{server}/v3/auth/authenticate");
-                    let answer = send(self.client.post(url).body(login.to_string()), false).await?;
-                    let token = answer["token"].as_str().unwrap_or_default();
-                    request = request.header("Authorization", token);
-                }
-            }
-        }
-        send(request.body(body.to_vec()), is_read).await
-    }
 }
 
 /// Returns the JSON of the response. If the resource `may_be_missing`, the status 404 gives null.
-async fn send(request: RequestBuilder, may_be_missing: bool) -> std::result::Result<Value, String> {
+async fn ask_consul(
+    mut request: RequestBuilder,
+    may_be_missing: bool,
+) -> std::result::Result<Value, String> {
+    if let Some(token) = variable("CONSUL_HTTP_TOKEN") {
+        request = request.header("X-Consul-Token", token);
+    }
     let response = request.send().await.map_err(|error| root_cause(&error))?;
     let status = response.status();
     let body = response.bytes().await.map_err(|error| root_cause(&error))?;
@@ -188,11 +179,14 @@ async fn send(request: RequestBuilder, may_be_missing: bool) -> std::result::Res
         return Ok(Value::Null);
     }
     if !status.is_success() {
-        let text = String::from_utf8_lossy(&body).replace(char::is_control, " ");
-        let quoted: String = text.trim().chars().take(MAX_QUOTED).collect();
-        return Err(format!("it answered {status}: {quoted}"));
+        return Err(format!("it answered {status}: {}", quote(&body)));
     }
     serde_json::from_slice(&body).map_err(|_| "its answer is not JSON".to_owned())
+}
+
+fn quote(answer: &[u8]) -> String {
+    let text = String::from_utf8_lossy(answer).replace(char::is_control, " ");
+    text.trim().chars().take(MAX_QUOTED).collect()
 }
 
 fn root_cause(error: &dyn std::error::Error) -> String {
@@ -239,17 +233,6 @@ impl Location {
         let key = key.to_owned();
         (is_plain && !has_odd_segment && are_hosts).then_some(Location { system, servers, key })
     }
-}
-
-/// The user and the password, from `ETCDCTL_USER=name:password` or with `ETCDCTL_PASSWORD`.
-fn etcd_login() -> Option<Value> {
-    let user = variable("ETCDCTL_USER")?;
-    let password = variable("ETCDCTL_PASSWORD");
-    let (name, password) = match &password {
-        Some(password) => (user.as_str(), password.as_str()),
-        None => user.split_once(':').unwrap_or((&user, "")),
-    };
-    Some(json!({ "name": name, "password": password }))
 }
 
 fn variable(name: &str) -> Option<String> {
