@@ -77,7 +77,7 @@ def bucket(server: Child) -> Iterator[Bucket]:
                 self.end_headers()
                 self.wfile.write(body)
 
-        do_HEAD = do_PUT = do_POST = do_DELETE = do_GET
+        do_HEAD = do_PUT = do_POST = do_DELETE = do_GET  # noqa: N815
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as proxy:
         threading.Thread(target=proxy.serve_forever, args=[0.01]).start()
