@@ -481,3 +481,26 @@ async fn a_session_can_opt_in_to_reading_invalid_utf8() {
     assert_eq!(one(&session, SQL).await, "a\u{fffd}".into());
     assert_eq!(node.query(SQL, ()).await.expect_err(SQL).code().as_str(), "SQL_INVALID_UTF8");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_that_has_attached_another_database_of_the_node_closes() {
+    let (_dir, node) = standalone().await;
+    node.create_database("other", None).await.expect("a database");
+    let other = node.database("other").await.expect("it exists");
+    other.execute("CREATE TABLE t AS SELECT 7 AS a", ()).await.expect("a table");
+    let files = other.query("PRAGMA database_list", ()).await.expect("its file");
+    let file = files.values()[0][2].as_str().expect("a path");
+    let attach = format!("ATTACH '{file}' AS other");
+    for last in [&[][..], &["BEGIN", "SELECT * FROM other.t"], &["BEGIN", "DELETE FROM other.t"]] {
+        let session = node.session(SessionOptions::default()).expect("a session");
+        run(&session, &["ATTACH ':memory:' AS plain", &attach]).await;
+        assert_eq!(one(&session, "SELECT a FROM other.t").await, Value::Integer(7));
+        run(&session, last).await;
+        session.close().await;
+    }
+    let script = format!("{attach}; CREATE TABLE copy AS SELECT * FROM other.t");
+    node.execute_script(script, Default::default()).await.expect("a script ends too");
+    let updated = other.execute("UPDATE t SET a = 8", ()).await.expect("no lock is left");
+    assert_eq!(updated.rows_affected, 1);
+    node.close().await.expect("it closes");
+}

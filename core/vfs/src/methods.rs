@@ -154,10 +154,23 @@ impl Handle {
 /// # Safety
 /// `db` must be open and belong to the SQLite of `file_control`.
 unsafe fn main_file(file_control: FileControl, db: *mut sqlite3) -> Option<*mut sqlite3_file> {
+    // SAFETY: see above.
+    unsafe { file_of(file_control, db, c"main") }
+}
+
+/// The file of the database that `db` calls `schema`.
+///
+/// # Safety
+/// As for [`main_file`].
+pub(crate) unsafe fn file_of(
+    file_control: FileControl,
+    db: *mut sqlite3,
+    schema: &CStr,
+) -> Option<*mut sqlite3_file> {
     let mut file: *mut sqlite3_file = std::ptr::null_mut();
     let operation = ffi::SQLITE_FCNTL_FILE_POINTER;
     // SAFETY: see above. The operation takes a pointer to the pointer.
-    unsafe { file_control(db, c"main".as_ptr(), operation, (&raw mut file).cast()) };
+    unsafe { file_control(db, schema.as_ptr(), operation, (&raw mut file).cast()) };
     (!file.is_null()).then_some(file)
 }
 

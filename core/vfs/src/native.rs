@@ -1,5 +1,7 @@
 //! What the native API needs from a connection of the bundled SQLite, beyond what a driver can say.
 
+use std::ffi::CStr;
+
 use bytes::Bytes;
 use quorumlite_base::error::Result;
 use quorumlite_pages::Overlay;
@@ -9,7 +11,7 @@ use rusqlite::ffi::{self, sqlite3};
 
 use crate::connection::{Connection, Pinning};
 use crate::interrupt::Interruption;
-use crate::methods::Handle;
+use crate::methods::{Handle, file_of};
 use crate::mount::Options;
 
 /// The main database of a connection. It must not be used while SQLite runs on that connection.
@@ -107,6 +109,28 @@ impl Native {
     /// Whether the connection may wait for the node. If not, such a call fails instead.
     pub fn set_may_block(&mut self, may_block: bool) {
         self.connection().client.never_blocks = !may_block;
+    }
+
+    /// Forbids the replicated databases that `db` has attached to wait for the node, as
+    /// [`Native::set_may_block`] does for the main one.
+    ///
+    /// # Safety
+    /// `db` must be an open connection of the bundled SQLite, which is not in a call.
+    pub unsafe fn stop_blocking_in_attached(db: *mut sqlite3) {
+        // The main and the temporary database come first.
+        for position in 2.. {
+            // SAFETY: see above. The name is valid until the next DETACH.
+            unsafe {
+                let name = ffi::sqlite3_db_name(db, position);
+                if name.is_null() {
+                    return;
+                }
+                let file = file_of(ffi::sqlite3_file_control, db, CStr::from_ptr(name));
+                if let Some((database, _)) = file.and_then(|file| Handle::database(file)) {
+                    database.connection.client.never_blocks = true;
+                }
+            }
+        }
     }
 
     /// Makes the next transaction delay the lock on its snapshot until it needs a page that SQLite

@@ -356,6 +356,8 @@ impl Drop for Connection {
     fn drop(&mut self) {
         if let Some(native) = &mut self.native {
             native.set_may_block(false);
+            // SAFETY: the connection is open, and no call is running on it.
+            unsafe { Native::stop_blocking_in_attached(self.sqlite.handle()) };
         }
         // A rollback may try to ask the node, which now fails.
         _ = self.roll_back();
