@@ -212,7 +212,7 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     let done = connection.once(async |node| {
         let node = args.database.open(node).await?;
         let options = WriteOptions { timeout: args.node.timeout, key: None };
-        let done = node.execute_script_from(content, options).await?;
+        let done = node.execute_script_from(content, options).await?.require_statements()?;
         print_load_warnings(node.load_warnings().await, json);
         Ok(done)
     })?;

@@ -7,14 +7,14 @@
 use std::io::Write;
 use std::path::Path;
 
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::value::Value;
 use rusqlite::types::ValueRef;
 
 use crate::connection::{Connection, Limits};
 use crate::error::convert;
-use crate::sql::{quote, tokens};
+use crate::sql::{quote, starts_with, tokens};
 
 /// The kind, name and SQL of each object. Virtual tables precede their shadow tables, even after
 /// VACUUM.
@@ -48,7 +48,7 @@ impl Connection {
     /// triggers.
     ///
     /// # Errors
-    /// `BACKUP_FAILED`, and those of reading.
+    /// `CONFIG_INVALID` if a pattern matches nothing, `BACKUP_FAILED`, and those of reading.
     pub fn dump(
         &mut self,
         patterns: &[String],
@@ -77,8 +77,8 @@ impl Dump<'_> {
         };
         let has_sequences = has(&objects, 1, "sqlite_sequence");
         if !patterns.is_empty() {
-            let chosen = patterns.iter().map(|pattern| self.texts(MATCHING, Some(pattern)));
-            let chosen = chosen.collect::<Result<Vec<_>>>()?.concat().concat();
+            let chosen = patterns.iter().map(|pattern| self.matching(pattern));
+            let chosen = chosen.collect::<Result<Vec<_>>>()?.concat();
             objects.retain(|object| chosen.contains(&object[1]));
         }
         let has_virtual = has(&objects, 0, "virtual");
@@ -105,6 +105,16 @@ impl Dump<'_> {
         }
         self.write("COMMIT;\n")?;
         self.out.flush().map_err(|e| backup_failed("write", self.name, e))
+    }
+
+    /// The names of the objects that `pattern` selects.
+    fn matching(&mut self, pattern: &str) -> Result<Vec<String>> {
+        let names = self.texts(MATCHING, Some(pattern))?.concat();
+        // The rows of SQLite's own tables come with the tables that they describe.
+        if names.is_empty() && !starts_with(pattern, "sqlite_") {
+            return Err(Error::invalid(format!("no table or view matches {pattern:?}")));
+        }
+        Ok(names)
     }
 
     fn object(&mut self, kind: &str, name: &str, sql: &str) -> Result<()> {

@@ -17,6 +17,7 @@ pub(crate) mod offline;
 pub mod pages;
 pub(crate) mod replicate;
 pub(crate) mod script;
+mod script_keys;
 pub(crate) mod session;
 pub(crate) mod sql_text;
 pub mod testing;

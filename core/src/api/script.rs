@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, FOREVER, blocking};
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::backup::file::AutoDecompress;
@@ -17,6 +17,7 @@ use quorumlite_sqlite::{
 };
 
 use crate::api::bulk;
+use crate::api::script_keys::{ScriptKeys, replacing_drops};
 use crate::api::session::statements::{self, is_stored_pragma};
 use crate::backend::Backend;
 use crate::connection::{Purpose, SharedConnection, State, TransactionMode, TransactionOptions};
@@ -41,6 +42,22 @@ pub struct ScriptSummary {
     pub index: u64,
     /// The number of transactions that wrote.
     pub commands: u64,
+}
+
+impl ScriptSummary {
+    /// Fails if a script that was meant to load data has run no statement.
+    ///
+    /// # Errors
+    /// `Sql` (`SQL_EMPTY`).
+    #[doc(hidden)]
+    pub fn require_statements(self) -> Result<ScriptSummary> {
+        if self.statements > 0 {
+            return Ok(self);
+        }
+        let message = "there is nothing to load: the input is empty, has only comments and \
+                       settings, or ends in ROLLBACK. Check the command that made it";
+        Err(Error::new(ErrorCode::SqlEmpty, message))
+    }
 }
 
 /// See [`Database::execute_script`](crate::Database::execute_script). `text` may be compressed with gzip.
@@ -119,6 +136,7 @@ struct Runner {
     writes_schema: bool,
     /// A `PRAGMA defer_foreign_keys` that is meant for the next transaction.
     deferral: Option<String>,
+    keys: ScriptKeys,
 }
 
 impl Runner {
@@ -131,9 +149,11 @@ impl Runner {
     ) -> Result<()> {
         let timeout = self.timeout;
         let renewed = || Limits::new(env::now() + timeout, &limits.cancel);
-        for statement in part {
+        let replacing = replacing_drops(&part);
+        for (position, statement) in part.into_iter().enumerate() {
             state.check()?;
-            self.run(state, &statement, &Limits { is_lossy: true, ..renewed() })
+            let limits = Limits { is_lossy: true, ..renewed() };
+            self.run(state, &statement, replacing.contains(&position), &limits)
                 .map_err(|e| e.keep_reason().context(format_args!("line {}", statement.line)))?;
         }
         if !is_last {
@@ -146,7 +166,13 @@ impl Runner {
         self.commit(state, &renewed())
     }
 
-    fn run(&mut self, state: &mut State, next: &ScriptStatement, limits: &Limits) -> Result<()> {
+    fn run(
+        &mut self,
+        state: &mut State,
+        next: &ScriptStatement,
+        is_replacing_drop: bool,
+        limits: &Limits,
+    ) -> Result<()> {
         let sql = next.sql.as_str();
         let is = |keywords: &[&str]| is_one_of(first_keyword(sql), keywords);
         if is(&["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"]) {
@@ -164,12 +190,25 @@ impl Runner {
             self.begin(state, limits)?;
             self.has_written = true;
         }
-        let settings = ConnectionSettings::default()
-            .with(ConnectionSetting::ForeignKeys, next.is_dumped_row.then_some(false));
-        let result = with_sequences(sql, |sql| {
-            let statement = Statement::from(sql).with_settings(settings);
-            state.run_into(statement, limits, Some(&mut |_| Ok(())))
-        })?;
+        let run = |state: &mut State, is_exempt: bool| {
+            let settings = ConnectionSettings::default()
+                .with(ConnectionSetting::ForeignKeys, is_exempt.then_some(false));
+            with_sequences(sql, |sql| {
+                let statement = Statement::from(sql).with_settings(settings);
+                state.run_into(statement, limits, Some(&mut |_| Ok(())))
+            })
+        };
+        let is_exempt = next.is_dumped_row
+            || self.keys.exempts(state.connection()?, sql, is_replacing_drop, limits)?;
+        let result = match run(state, is_exempt) {
+            // Without the write lock, a parent could vanish between the check and the commit.
+            Err(error) if !is_exempt && self.mode == TransactionMode::Immediate => {
+                let Ok(connection) = state.connection() else { return Err(error) };
+                self.keys.postpone(connection, next, error, limits)?;
+                run(state, true)?
+            }
+            result => result?,
+        };
         self.summary.rows_affected += result.peek_rows_affected();
         Ok(())
     }
@@ -207,6 +246,9 @@ impl Runner {
         if let Some((setting, is_on)) = setting_of(sql) {
             // SQLite would ignore this one after BEGIN, and a DROP would then delete child rows.
             let is_limited = setting == ConnectionSetting::ForeignKeys && self.begun.is_some();
+            if setting == ConnectionSetting::ForeignKeys {
+                self.keys.are_requested = is_on;
+            }
             let connection = state.connection()?;
             self.outer_settings = self.outer_settings.or(is_limited.then(|| connection.settings()));
             return connection.configure(connection.settings().with(setting, is_on));
@@ -236,6 +278,7 @@ impl Runner {
         } else if std::mem::take(&mut self.writes_schema) {
             state.connection()?.reload_schema(limits)?;
         }
+        self.keys.check(state.connection()?, limits)?;
         let index = state.commit(limits)?;
         if self.has_written {
             self.summary.index = index;
@@ -247,6 +290,7 @@ impl Runner {
     fn end(&mut self, state: &mut State) -> Result<()> {
         self.begun = None;
         self.has_written = false;
+        self.keys.end_transaction();
         self.outer_settings
             .take()
             .map_or(Ok(()), |settings| state.connection()?.configure(settings))

@@ -4,8 +4,10 @@
 //! made from `source.sql`: all of it (`virtual`), or the part before its virtual tables (`plain`).
 
 use std::io::Cursor;
+use std::process::Command;
 
 use quorumlite::{BackupFormat, BackupOptions, Config, LoadOptions, Node, WriteOptions};
+use quorumlite_base::testing::report_skipped;
 
 use crate::support::integer;
 
@@ -204,5 +206,168 @@ async fn a_file_of_any_layout_replaces_the_database_under_open_connections() {
             [["ok".into()]]
         );
         assert!(!node.feeds().await.unwrap()[0].lost);
+    }
+}
+
+const SHELVES: &str =
+    "CREATE TABLE shelf(id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (3), (7);
+    CREATE TABLE book(shelf REFERENCES shelf ON DELETE CASCADE); INSERT INTO book VALUES (3), (7);";
+
+async fn run(node: &Node, script: impl Into<Vec<u8>>) -> quorumlite::Result<()> {
+    node.execute_script_from(Cursor::new(script.into()), WriteOptions::default()).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dump_of_one_table_keeps_the_rows_that_refer_to_it() {
+    let node = in_memory().await;
+    run(&node, SHELVES).await.unwrap();
+    let create = "CREATE TABLE \"shelf\" (id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (7);";
+    for dump in [
+        format!("BEGIN TRANSACTION; DROP TABLE IF EXISTS \"shelf\"; {create} COMMIT;"),
+        format!("drop table main.[SHELF];\r\ndrop table if exists other; -- next\r\n{create}"),
+    ] {
+        run(&node, dump.as_str()).await.expect(&dump);
+        assert_eq!(number(&node, "SELECT sum(id) FROM shelf").await, 7);
+        assert_eq!(number(&node, "SELECT sum(shelf) FROM book").await, 10, "{dump}");
+    }
+    let far = format!("DROP TABLE shelf; SELECT /*{}*/ 1; {create}", " ".repeat(8 << 20));
+    assert_eq!(run(&node, far).await.unwrap_err().code().as_str(), "FORBIDDEN_STATEMENT");
+    assert_eq!(number(&node, "SELECT sum(shelf) FROM book").await, 10);
+
+    run(&node, format!("PRAGMA foreign_keys = ON; DROP TABLE shelf; {create}")).await.unwrap();
+    assert_eq!(number(&node, "SELECT sum(shelf) FROM book").await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rows_of_a_dump_may_precede_their_parents() {
+    let node = in_memory().await;
+    let book = "CREATE TABLE IF NOT EXISTS \"book\" (shelf REFERENCES shelf(id));";
+    let shelf = "CREATE TABLE IF NOT EXISTS \"shelf\" (id INTEGER PRIMARY KEY);";
+    let books = "INSERT INTO \"book\" VALUES (7);\ninsert into BOOK (shelf) values (7), (7);";
+    let shelves = "INSERT INTO \"shelf\" VALUES (7);";
+    for dump in [
+        format!("BEGIN TRANSACTION; {book} {shelf} {books} {shelves} COMMIT;"),
+        format!("{book} {books} {shelf} {shelves}"),
+    ] {
+        let orphan = run(&node, dump.replace("(7), (7)", "(7), (8)")).await.unwrap_err();
+        assert!(orphan.message().contains("from line 1 on, book gets rows"), "{orphan}");
+        run(&node, format!("PRAGMA foreign_keys = ON; {dump}")).await.unwrap_err();
+        assert_eq!(number(&node, "SELECT count(*) FROM sqlite_schema").await, 0);
+
+        run(&node, dump.as_str()).await.expect(&dump);
+        assert_eq!(number(&node, "SELECT count(*) FROM book JOIN shelf ON shelf = id").await, 3);
+        run(&node, "DROP TABLE book; DROP TABLE shelf").await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_carriage_return_is_data_unless_lines_end_with_one() {
+    let node = in_memory().await;
+    let dump = "\u{feff}BEGIN;\nDROP TABLE IF EXISTS t;\nCREATE TABLE t(a);\n\
+                INSERT INTO t VALUES('a\nb\r\nc');\nCOMMIT;\n";
+    for dump in [dump.to_owned(), dump.replace('\n', "\r\n")] {
+        let is_intact = "SELECT a = 'a' || char(10) || 'b' || char(13, 10) || 'c' FROM t";
+        run(&node, dump.as_str()).await.unwrap();
+        assert_eq!(number(&node, is_intact).await, 1, "{dump:?}");
+        node.load_from(Cursor::new(dump.clone()), LoadOptions::default()).await.unwrap();
+        assert_eq!(number(&node, is_intact).await, 1, "{dump:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mangled_dump_is_refused_with_the_cause() {
+    let node = in_memory().await;
+    let dump = "CREATE TABLE t(a);\n-- rows\nINSERT INTO t VALUES('\u{e9}');\n";
+    let utf16 = |mark: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
+        format!("{mark}{dump}").encode_utf16().flat_map(bytes).collect()
+    };
+    for (bytes, cause) in [
+        (utf16("\u{feff}", u16::to_le_bytes), "UTF-16"),
+        (utf16("\u{feff}", u16::to_be_bytes), "UTF-16"),
+        (utf16("", u16::to_le_bytes), "UTF-16"),
+        (dump.chars().map(|latin1| latin1 as u8).collect(), "line 3: the script is not UTF-8"),
+        (dump.replace('\n', "").into(), "no line feeds"),
+        (format!("-- Monday\n{dump}").replace('\n', "\r").into(), "no line feeds"),
+    ] {
+        let loaded = node.load_from(Cursor::new(bytes.clone()), LoadOptions::default()).await;
+        for error in [loaded.unwrap_err(), run(&node, bytes).await.unwrap_err()] {
+            assert!(error.message().contains(cause), "{cause}: {error}");
+        }
+    }
+    assert_eq!(number(&node, "SELECT count(*) FROM sqlite_schema").await, 0);
+}
+
+/// A script that logs random strings in `t`, with all that could mislead a splitter.
+fn random_script(random: &mut fastrand::Rng) -> String {
+    const PIECES: [&str; 16] = [
+        ";",
+        "\n",
+        ";\n",
+        "'",
+        "\"",
+        "`",
+        "[",
+        "--",
+        "/*",
+        " END;",
+        "\n.quit\n",
+        "\\",
+        "\u{e9}",
+        "\u{1f600}",
+        " ",
+        "a",
+    ];
+    let mut script = "CREATE TABLE t(a);\nCREATE TABLE u(a);\n".to_owned();
+    for number in 0..40 {
+        let text: String =
+            (0..random.usize(..8)).map(|_| PIECES[random.usize(..PIECES.len())]).collect();
+        let string = format!("'{}'", text.replace('\'', "''"));
+        script += &match random.u8(..8) {
+            0 => format!("/* {} */", text.replace('/', "")),
+            1 => format!("-- {}\n", text.replace('\n', "")),
+            2 => format!("INSERT INTO t SELECT {number} AS \"x{}\";", text.replace('"', "\"\"")),
+            3 => format!("INSERT INTO t SELECT {number} AS [x{text}];;"),
+            4 => format!(
+                "create trigger x{number} after insert on u begin\ninsert into t select case \
+                 when 1 then {string} end; insert into t values (new.a);\nend;"
+            ),
+            5 => format!("INSERT INTO u -- ;\nVALUES({string});"),
+            _ => format!("INSERT INTO t VALUES({string});"),
+        };
+        script += ["", " ", "\n", "\n\n"][random.usize(..4)];
+    }
+    script.push('\n');
+    if random.bool() {
+        script = script.replace('\n', "\r\n");
+    }
+    // The first read, of 256 KiB, ends somewhere in the statements.
+    format!("/*{}*/{script}", " ".repeat((256 << 10) - random.usize(4..script.len())))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn random_scripts_give_the_same_rows_as_in_the_sqlite3_shell() {
+    const ROWS: &str = "SELECT 'rows ' || coalesce(group_concat(hex(a)), '') FROM t";
+    if Command::new("sqlite3").arg("-version").output().is_err() {
+        return report_skipped("random scripts (needs the program sqlite3)");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("script.sql");
+    let node = in_memory().await;
+    for seed in 0..24 {
+        let script = random_script(&mut fastrand::Rng::with_seed(seed));
+        std::fs::write(&file, format!("{script}{ROWS};\n")).unwrap();
+        let input = std::fs::File::open(&file).unwrap();
+        let theirs = Command::new("sqlite3").arg("-bail").stdin(input).output().unwrap();
+        assert!(theirs.status.success(), "seed {seed}: {theirs:?}");
+
+        run(&node, script).await.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        let ours = node.query(ROWS, ()).await.unwrap();
+        let theirs = String::from_utf8(theirs.stdout).unwrap();
+        assert_eq!(
+            ours.values()[0][0].as_str(),
+            Some(theirs.trim_end_matches(['\r', '\n'])),
+            "seed {seed}"
+        );
+        run(&node, "DROP TABLE u; DROP TABLE t").await.unwrap();
     }
 }

@@ -3,6 +3,7 @@
 use std::io::{BufRead, Cursor, Read};
 
 use quorumlite::Node;
+use quorumlite::driver::check_not_utf16;
 
 use super::editor::{Editor, Next};
 use crate::failure::Failure;
@@ -32,6 +33,7 @@ impl Input {
         if line.is_empty() {
             return Ok(Next::End);
         }
+        check_not_utf16(&line)?;
         line.pop_if(|last| *last == b'\n');
         line.pop_if(|last| *last == b'\r');
         Ok(match String::from_utf8(line) {

@@ -5,6 +5,7 @@
 //! nodes. The main thread does all terminal I/O and blocks on the node.
 
 mod commands;
+mod dumps;
 mod editor;
 pub mod flags;
 mod format;
@@ -24,6 +25,7 @@ use quorumlite::{
     Consistency, Error, ErrorCode, Node, Rows, Session, SessionOptions, complete_statements,
 };
 
+use self::dumps::Dumps;
 use self::editor::{Editor, Next};
 pub use self::format::json_value;
 use self::format::{Printer, Style};
@@ -89,6 +91,7 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
         errors: 0,
         status: 0,
         depth: 0,
+        dumps: Dumps::default(),
         connection,
     };
     let chosen = args.database.name.map_or(Ok(()), |name| shell.use_database(&name));
@@ -131,6 +134,7 @@ struct Shell {
     status: i32,
     /// The nesting depth of `.read`.
     depth: usize,
+    dumps: Dumps,
 }
 
 impl Shell {
@@ -261,6 +265,7 @@ impl Shell {
         line: Option<u64>,
         command: impl FnOnce(&mut Shell) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
+        self.dumps.is_reading = matches!(input, Input::Text(_));
         let done = if self.depth == 0 {
             self.interrupts.begin();
             let done = command(self);
@@ -362,6 +367,9 @@ impl Shell {
 
     /// Runs one statement, and shows its rows as they come.
     fn statement(&mut self, sql: &str) -> Result<(), Failure> {
+        if let Some(adapted) = self.dumps.adapt(sql, self.session.in_transaction()) {
+            return self.wait(self.session.execute_batch([adapted])).map(drop);
+        }
         let (first, stream) = match self.wait(self.session.query_stream(&sql.into()))? {
             None => self
                 .wait(self.session.execute_streaming(sql, ()))

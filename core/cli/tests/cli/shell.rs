@@ -250,3 +250,33 @@ fn restoring_over_existing_tables_requires_replace() {
     assert_eq!((status, &*out), (Some(1), "u\nt\n"));
     assert!(err.contains("--replace"), "{err}");
 }
+
+#[test]
+fn dumps_of_other_tools_load_as_in_sqlite3() {
+    let script = "BEGIN TRANSACTION;\r
+        CREATE TABLE IF NOT EXISTS \"book\" (shelf REFERENCES shelf ON DELETE CASCADE);\r
+        INSERT INTO \"book\" VALUES (7);\r
+        CREATE TABLE shelf(id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (7);\r
+        COMMIT;\r
+        BEGIN TRANSACTION; DROP TABLE IF EXISTS \"shelf\";
+        CREATE TABLE shelf(id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (7); COMMIT;
+        SELECT count(*) FROM book; DELETE FROM shelf; SELECT count(*) FROM book;";
+    assert_eq!(shown("shell", script), "1\n0\n");
+}
+
+#[test]
+fn an_unusable_dump_is_an_error_that_names_the_cause() {
+    let utf16: Vec<u8> =
+        "\u{feff}SELECT 1;\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut load = quorumlite("load");
+    load.arg(dir.path()).arg("-");
+    for (output, cause) in [
+        (run(quorumlite("shell"), utf16), "UTF-16"),
+        (run(quorumlite("shell"), "CREATE TABLE shelf(a);\n.dump shlef"), "shlef"),
+        (run(load, ""), "nothing to load"),
+    ] {
+        let (status, _, err) = outcome(&output);
+        assert!(status != Some(0) && err.contains(cause), "{cause}: {status:?}: {err}");
+    }
+}

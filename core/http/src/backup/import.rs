@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
-use quorumlite::{Database, Error, ErrorKind, LoadOptions, Upload, WriteOptions};
+use quorumlite::{Database, Error, ErrorCode, ErrorKind, LoadOptions, Upload, WriteOptions};
 use serde_json::{Value, json};
 
 use crate::cluster::catch_up;
@@ -30,7 +30,7 @@ pub async fn load(
     if upload.is_database().await? {
         replace_database(&upload, &flags).await?;
     } else {
-        results.extend(run_script(&upload, &flags).await?);
+        results.push(run_script(&upload, &flags).await?);
     }
     let mut answer = json!({ "results": results });
     if let Some(warnings) = warnings(&node).await {
@@ -89,19 +89,21 @@ async fn replace_database(upload: &Upload, flags: &Flags) -> Result<(), ApiError
     }
 }
 
-/// The script's one result, or `None` if it has no statements.
-async fn run_script(upload: &Upload, flags: &Flags) -> Result<Option<Value>, ApiError> {
+/// The script's one result.
+async fn run_script(upload: &Upload, flags: &Flags) -> Result<Value, ApiError> {
     let options = WriteOptions { timeout: flags.duration("timeout")?, ..WriteOptions::default() };
     Ok(match upload.run(options).await {
-        Ok(summary) if summary.statements == 0 => None,
-        Ok(summary) if summary.rows_affected == 0 => Some(json!({})),
-        Ok(summary) => Some(json!({ "rows_affected": summary.rows_affected })),
+        Ok(summary) => match summary.require_statements()?.rows_affected {
+            0 => json!({}),
+            rows => json!({ "rows_affected": rows }),
+        },
+        Err(error) if error.code() == ErrorCode::SqlEmpty => return Err(error.into()),
         Err(error) if is_about_content(&error) => {
             // Clients match on SQLite's own message.
             let reason = error.reason();
             let code = error.code().as_str();
             let detail = error.message();
-            Some(json!({ "error": reason, "code": code, "detail": detail }))
+            json!({ "error": reason, "code": code, "detail": detail })
         }
         Err(error) => return Err(interrupted(&error)),
     })

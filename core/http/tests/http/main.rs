@@ -7,6 +7,7 @@ mod backups;
 mod browsers;
 mod console;
 mod databases;
+mod dumps;
 mod event_streams;
 mod exchanges;
 mod limits;

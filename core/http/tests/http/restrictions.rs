@@ -20,7 +20,9 @@ pub async fn codes(server: &Server, sql: &str) -> Vec<(String, String)> {
         ("/db/request", json!(["BEGIN", sql, "COMMIT"])),
         ("/api/watch", json!([sql])),
     ];
-    ways.extend([sql, &format!("BEGIN; {sql}; COMMIT;")].map(|script| ("/db/load", json!(script))));
+    // A load of nothing but settings is refused as empty.
+    let scripts = [format!("{sql}; SELECT 1"), format!("BEGIN; {sql}; SELECT 1; COMMIT;")];
+    ways.extend(scripts.map(|script| ("/db/load", json!(script))));
     let mut codes = Vec::new();
     for (path, body) in ways {
         let separator = if path.contains('?') { '&' } else { '?' };

@@ -5,7 +5,7 @@ use std::io::Read;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use super::iterdump::{Iterdump, Row};
-use super::{after_blanks, split_first};
+use super::{after_blanks, lex, offset_in, split_first};
 
 /// The read size in bytes. It doubles while a statement is incomplete.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -23,6 +23,10 @@ pub struct Statements<R> {
     line: u64,
     chunk: usize,
     ended: bool,
+    /// Some bytes have been read.
+    has_begun: bool,
+    /// A statement has been found.
+    has_sql: bool,
     iterdump: Iterdump,
 }
 
@@ -46,27 +50,44 @@ impl<R: Read> Statements<R> {
             line: 1,
             chunk: CHUNK_BYTES,
             ended: false,
+            has_begun: false,
+            has_sql: false,
             iterdump: Iterdump::default(),
         }
     }
 
     /// The next non-empty statement. The rows that a dump lists for a virtual table are skipped.
     ///
+    /// Where lines end in CR LF, each loses its CR even within a string, as in SQLite's shell.
+    /// Where they end in LF, a CR is data: Python and rqlite dump it unescaped.
+    ///
     /// # Errors
-    /// `Sql` for invalid UTF-8 or an oversized statement, `Unavailable` if reading fails.
+    /// `Sql` for invalid UTF-8, lost line ends or an oversized statement, `Unavailable` if reading fails.
     pub fn next_statement(&mut self) -> Result<Option<ScriptStatement>> {
         loop {
             let rest = &self.text[self.at..];
             let begin = rest.len() - after_blanks(rest).len();
             let (first, _) = split_first(&rest[begin..]);
             let is_whole = begin + first.len() < rest.len();
-            if !is_whole && !self.ended {
+            let end = (begin + first.len() + 1).min(rest.len());
+            let has_crlf = first.contains("\r\n");
+            let needs_more = !is_whole || has_crlf && after_blanks(&rest[end..]).is_empty();
+            if needs_more && !self.ended {
                 self.read()?;
                 continue;
             }
-            let sql = first.trim_end().to_string();
+            if !is_whole && self.line == 1 {
+                check_line_ends(rest, self.has_sql || !first.is_empty())?;
+            }
+            self.has_sql = true;
+            let mut sql = first.trim_end().to_string();
+            if has_crlf {
+                let after = &rest[end..rest.len() - after_blanks(&rest[end..]).len()];
+                if [after, first, &rest[..begin]].into_iter().find_map(uses_crlf) == Some(true) {
+                    sql = sql.replace("\r\n", "\n");
+                }
+            }
             let line = self.line + lines(&rest[..begin]);
-            let end = (begin + first.len() + 1).min(rest.len());
             self.line += lines(&rest[..end]);
             self.at += end;
             self.chunk = CHUNK_BYTES;
@@ -82,7 +103,8 @@ impl<R: Read> Statements<R> {
     fn read(&mut self) -> Result<()> {
         self.text.drain(..std::mem::take(&mut self.at));
         if self.text.len() > MAX_STATEMENT_BYTES {
-            return Err(invalid_text(self.line, "the statement is longer than 64 MiB"));
+            let message = format!("after line {}: the statement is longer than 64 MiB", self.line);
+            return Err(invalid_script(&message));
         }
         let mut bytes = std::mem::take(&mut self.cut);
         let before = bytes.len();
@@ -90,10 +112,17 @@ impl<R: Read> Statements<R> {
         read.map_err(unreadable_script)?;
         self.ended = bytes.len() == before;
         self.chunk *= 2;
+        if !std::mem::replace(&mut self.has_begun, true) {
+            check_not_utf16(&bytes)?;
+        }
         let whole = match std::str::from_utf8(&bytes) {
             Ok(_) => bytes.len(),
             Err(e) if e.error_len().is_none() && !self.ended => e.valid_up_to(),
-            Err(_) => return Err(invalid_text(self.line, "the script is not UTF-8 text")),
+            Err(e) => {
+                let valid = memchr::memchr_iter(b'\n', &bytes[..e.valid_up_to()]).count() as u64;
+                let line = self.line + lines(&self.text) + valid;
+                return Err(invalid_script(&format!("line {line}: the script is not UTF-8 text")));
+            }
         };
         self.cut = bytes.split_off(whole);
         self.text += &String::from_utf8(bytes).unwrap_or_default();
@@ -109,8 +138,41 @@ fn lines(text: &str) -> u64 {
     memchr::memchr_iter(b'\n', text.as_bytes()).count() as u64
 }
 
-fn invalid_text(line: u64, what: &str) -> Error {
-    invalid_script(&format!("after line {line}: {what}"))
+/// Whether the first line end outside quotes is CR LF. `None` if there is none.
+fn uses_crlf(text: &str) -> Option<bool> {
+    let (_, blank) = lex(text).find(|(kind, token)| kind.is_blank() && token.contains('\n'))?;
+    Some(text[..offset_in(text, blank) + blank.find('\n')?].ends_with('\r'))
+}
+
+/// Refuses the `end` of a script without any LF, if a comment there seems to have swallowed
+/// statements. A single statement that is commented out is the exception.
+fn check_line_ends(end: &str, has_sql: bool) -> Result<()> {
+    let comment = lex(end).last().map_or("", |(_, token)| token.trim_end());
+    let hides_sql = comment.starts_with("--")
+        && comment.ends_with(';')
+        && (has_sql || comment.matches(';').count() > 1);
+    if !hides_sql || end.contains('\n') {
+        return Ok(());
+    }
+    let message = "line 1: a comment hides the rest of the script, which has no line feeds: save it \
+                   with them, and send it with `curl --data-binary`, since `curl -d` removes them";
+    Err(Error::new(ErrorCode::SqlEmpty, message))
+}
+
+/// Names the cause if SQL that begins with `start` is UTF-16, as Windows PowerShell saves it.
+///
+/// # Errors
+/// `SQL_INVALID`.
+pub fn check_not_utf16(start: &[u8]) -> Result<()> {
+    match start {
+        [0xff, 0xfe, ..]
+        | [0xfe, 0xff, ..]
+        | [0, 1..=127, 0, 1..=127, ..]
+        | [1..=127, 0, 1..=127, 0, ..] => {
+            Err(invalid_script("the script is UTF-16, not UTF-8 text: save it as UTF-8"))
+        }
+        _ => Ok(()),
+    }
 }
 
 pub fn unfinished_script() -> Error {

@@ -8,6 +8,22 @@ pub fn dropped_table(sql: &str) -> Option<String> {
     Some(unquote(name).into_owned())
 }
 
+/// The table of a CREATE TABLE that is not temporary, without its schema and quotes.
+pub fn created_table(sql: &str) -> Option<String> {
+    let words = words_after(sql, "CREATE")?;
+    let name = words.into_iter().take_while(|word| !is_one_of(word, &["(", "AS"])).last()?;
+    Some(unquote(name).into_owned())
+}
+
+/// The table of an INSERT that asks neither to replace or update rows, nor to return any.
+pub fn appended_table(sql: &str) -> Option<String> {
+    let table = inserted_table(sql)?;
+    let mut verb = tokens(sql).take_while(|token| !is_one_of(token, &["INTO"]));
+    let does_more = verb.any(|token| is_one_of(token, &["REPLACE"]))
+        || tokens(sql).any(|token| is_one_of(token, &["UPDATE", "RETURNING"]));
+    (!does_more).then(|| table.into_owned())
+}
+
 /// The table that gets the rows of another, as in the last step of a rebuild: by a rename, or by
 /// an INSERT that selects them.
 pub fn refilled_table(sql: &str) -> Option<String> {

@@ -284,6 +284,8 @@ impl Database {
     /// transaction holds the write lock. As in SQLite's shell, strings may have double quotes.
     /// `PRAGMA foreign_keys` works anywhere; after BEGIN it lasts until the end of that
     /// transaction. Foreign keys are not checked for the rows of a dump by Python's `iterdump`.
+    /// Unless the script turns them on itself, other rows may precede their parents within a
+    /// transaction, and a table that is dropped and created again keeps the rows that refer to it.
     ///
     /// ```
     /// # use quorumlite::*;

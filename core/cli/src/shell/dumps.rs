@@ -1,0 +1,42 @@
+//! [`Dumps`]: finds the statements of a file or a pipe that need foreign keys off, as `sqlite3` has
+//! them by default.
+//!
+//! Unlike `quorumlite load`, the shell cannot look ahead, so it goes by the form of a statement.
+
+use std::collections::BTreeSet;
+
+use quorumlite::driver::{appended_table, created_table, dropped_table, has_keyword, setting_of};
+use quorumlite::{ConnectionSetting, ConnectionSettings, Statement};
+
+#[derive(Default)]
+pub struct Dumps {
+    /// The current command comes from a file or a pipe.
+    pub is_reading: bool,
+    /// The user has turned foreign keys on.
+    are_keys_requested: bool,
+    /// The tables that the open transaction has created, in lower case.
+    created: BTreeSet<String>,
+}
+
+impl Dumps {
+    /// Takes the next statement. Returns it with foreign keys off if it is a `DROP TABLE IF
+    /// EXISTS`, or adds rows to a table that its transaction has created.
+    pub fn adapt(&mut self, sql: &str, in_transaction: bool) -> Option<Statement> {
+        if let Some((ConnectionSetting::ForeignKeys, is_on)) = setting_of(sql) {
+            self.are_keys_requested = is_on;
+        }
+        if in_transaction {
+            self.created.extend(created_table(sql).map(|table| table.to_ascii_lowercase()));
+        } else {
+            self.created.clear();
+        }
+        if !self.is_reading || self.are_keys_requested {
+            return None;
+        }
+        let is_new = |table: String| self.created.contains(&table.to_ascii_lowercase());
+        let is_dumped = dropped_table(sql).is_some() && has_keyword(sql, "EXISTS")
+            || !self.created.is_empty() && appended_table(sql).is_some_and(is_new);
+        let settings = ConnectionSettings::default().with(ConnectionSetting::ForeignKeys, false);
+        is_dumped.then(|| Statement::from(sql).with_settings(settings))
+    }
+}
