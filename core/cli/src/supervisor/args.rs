@@ -24,7 +24,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "PATTERN", requires = "files")]
     pub exclude: Vec<String>,
     /// The size of the largest file that --files replicates. A larger one makes commits fail.
-    #[arg(long, value_name = "BYTES", default_value_t = 2 << 30, requires = "files")]
+    #[arg(long, value_name = "BYTES", default_value_t = 2 << 30, value_parser = crate::size::bytes, requires = "files")]
     pub max_file_bytes: u64,
     /// On how many machines of a cluster the command runs. It is started again whenever it ends.
     /// The default is `one`.
