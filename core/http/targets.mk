@@ -6,6 +6,6 @@ $(CONSOLE_TOOLS): $(CONSOLE)/package-lock.json
 console: $(CONSOLE_TOOLS) ## Rebuild the web console
 	cd $(CONSOLE) && npm run --silent format && npm run --silent build
 
-# Needs `chromium` on PATH.
+# Needs `chromium` and LibreOffice's `soffice` on PATH.
 console-test: $(CONSOLE_TOOLS) rust-build ## Test the web console in Chromium
 	cd $(CONSOLE) && CARGO_TARGET_DIR=$(TARGET) npm test --silent

@@ -13,7 +13,7 @@ import { NodeContext, usePolling } from "./node";
 import { QueryPage } from "./query/QueryPage";
 import { link, useRoute } from "./route";
 import { DarkContext, useTheme } from "./theme";
-import { Badge, ErrorNotice, NeedsPermission } from "./ui/basics";
+import { Badge, ErrorNotice, NeedsPermission, Notice } from "./ui/basics";
 import { Select } from "./ui/controls";
 
 /** A user needs one of a page's permissions to open it. */
@@ -32,7 +32,9 @@ export function App() {
   const theme = useTheme();
   const signIn = useAction();
   const { data: node, error } = usePolling();
-  const databases = useDatabases(node);
+  const databases = useDatabases(route, node);
+  const { names, current } = databases;
+  const choices = current && !names.includes(current) ? [current, ...names] : names;
   const status = node?.overview?.status;
   const allowed = PAGES.filter(({ permissions }) => permissions.some((name) => node?.can(name)));
   const page = PAGES.find(({ id }) => id === route.page) ?? allowed[0] ?? PAGES[0];
@@ -44,7 +46,7 @@ export function App() {
   return (
     <NodeContext.Provider value={node}>
       <header class="masthead">
-        <a class="brand" href="#/">
+        <a class="brand" href={link("")}>
           <img src="icon.svg" alt="" width={24} height={24} />
           Quorumlite
         </a>
@@ -56,12 +58,12 @@ export function App() {
           ))}
         </nav>
         <div class="row end">
-          {databases.names.some((name) => name !== "main") && (
+          {choices.some((name) => name !== "main") && (
             <Select
               label="Database"
               hideLabel
-              options={databases.names}
-              value={databases.current!}
+              options={choices}
+              value={current!}
               onChange={databases.choose}
             />
           )}
@@ -89,15 +91,16 @@ export function App() {
         <h1 class="visually-hidden">{page.title}</h1>
         <Alerts node={node} error={error} />
         {!node?.session.user && <ErrorNotice error={signIn.error} />}
+        {databases.isMissing && (
+          <Notice tone="warn" title={`There is no database “${current}”`}>
+            It may have been dropped. Choose another at the top of the page.
+          </Notice>
+        )}
         <DarkContext.Provider value={theme.dark}>
           {node &&
             databases.isKnown &&
             (allowed.includes(page) ? (
-              <page.View
-                key={databases.current ?? "main"}
-                params={route.params}
-                databases={databases}
-              />
+              <page.View key={current ?? "main"} params={route.params} databases={databases} />
             ) : (
               <NeedsPermission name={page.permissions[0]} />
             ))}

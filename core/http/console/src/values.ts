@@ -1,6 +1,29 @@
 // SQLite values in the API's `exact` encoding. Numbers stay strings, so nothing is rounded.
 
-export type Value = null | string | { integer: string } | { real: string } | { blob: string };
+export type Value =
+  null | string | { integer: string } | { real: string } | { blob: string } | InvalidText;
+
+/** TEXT that is not UTF-8. The API has no form for it, so it is edited and exported as a blob. */
+export interface InvalidText {
+  blob: string;
+  invalidText: true;
+}
+
+export const isInvalidText = (value: Value): value is InvalidText =>
+  value !== null && typeof value === "object" && "invalidText" in value;
+
+export const bytesOf = (base64: string) =>
+  Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0));
+
+/** The TEXT that is stored as these bytes. */
+export function textFromHex(hex: string): Value {
+  const { blob } = parse("blob", hex) as { blob: string };
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytesOf(blob));
+  } catch {
+    return { blob, invalidText: true };
+  }
+}
 
 export const TYPES = ["null", "integer", "real", "text", "blob"] as const;
 export type ValueType = (typeof TYPES)[number];
@@ -19,9 +42,7 @@ export function toText(value: Value): string {
   if (typeof value === "string") return value;
   if ("integer" in value) return value.integer;
   if ("real" in value) return value.real;
-  return Array.from(atob(value.blob), (byte) =>
-    byte.charCodeAt(0).toString(16).padStart(2, "0"),
-  ).join("");
+  return Array.from(bytesOf(value.blob), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
 /** Throws if `text` is not a value of that type. */

@@ -82,18 +82,24 @@ export class Cluster {
     rmSync(this.folder, { recursive: true });
   }
 
-  /** Runs SQL through n1, and returns the first value of the result. */
-  async sql(sql: string): Promise<unknown> {
-    const response = await fetch(`${this.url("n1")}/db/request`, {
-      method: "POST",
+  /** Sends a request to n1, and returns the body of the response. */
+  async request(method: string, path: string, body?: unknown): Promise<string> {
+    const response = await fetch(this.url("n1") + path, {
+      method,
       headers: {
         Authorization: `Basic ${btoa(`admin:${PASSWORD}`)}`,
         "Content-Type": "application/json",
       },
-      body: JSON.stringify([sql]),
+      body: JSON.stringify(body),
     });
     const text = await response.text();
     assert.equal(response.status, 200, text);
+    return text;
+  }
+
+  /** Runs SQL through n1, and returns the first value of the result. */
+  async sql(sql: string, db = "main"): Promise<unknown> {
+    const text = await this.request("POST", `/db/request?${new URLSearchParams({ db })}`, [sql]);
     const [result] = JSON.parse(text).results;
     assert.ifError(result.error);
     return result.values?.[0][0];

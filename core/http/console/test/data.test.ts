@@ -142,3 +142,70 @@ scenario("stays fast with a million rows", "admin", async (tab) => {
   await tab.run("SELECT * FROM reading");
   await tab.sees("Only the first 1,000 rows");
 });
+
+scenario("does not edit a new row that got the rowid of a deleted one", "admin", async (tab) => {
+  await cluster.sql(`CREATE TABLE task (owner TEXT COLLATE NOCASE, state);
+    INSERT INTO task VALUES ('ann', 'open')`);
+  const replace = (owner: string) =>
+    cluster.sql(`DELETE FROM task; INSERT INTO task VALUES ('${owner}', 'open')`);
+  await tab.open("data?table=task");
+  for (const owner of ["bob", "BOB"]) {
+    await tab.button("Open row 1").click();
+    await tab.labelled("state").fill("done");
+    await replace(owner);
+    await tab.button("Save").click();
+    await tab.sees("Nothing was written");
+    await tab.confirm("Cancel");
+    await tab.sees(new RegExp(`^${owner}$`));
+    assert.equal(await cluster.sql("SELECT state FROM task WHERE rowid = 1"), "open");
+  }
+  await replace("cleo");
+  await tab.button("Open row 1").click();
+  await tab.sees("This row has changed or been replaced");
+  await tab.sees("cleo");
+  assert.equal(await tab.page.locator("dialog").count(), 0);
+});
+
+scenario("finds text in any case, and takes wildcards literally", "admin", async (tab) => {
+  await cluster.sql(`CREATE TABLE person (name); INSERT INTO person VALUES
+    ('Émile'), ('E\u0301MILE Z'), ('Emile'), ('ΟΔΟΣ'), ('Ирина'), ('İpek'), ('a*[b]?''^'), (1234)`);
+  for (const [value, found] of Object.entries({
+    émile: ["Émile", "E\u0301MILE Z"],
+    οδος: ["ΟΔΟΣ"],
+    иРИ: ["Ирина"],
+    ipek: ["İpek"],
+    "*": ["a*[b]?'^"],
+    "[B]?'^": ["a*[b]?'^"],
+    23: ["1234"],
+  })) {
+    await tab.page.goto("about:blank");
+    await tab.open(
+      `data?${new URLSearchParams({ table: "person", column: "name", op: "contains", value })}`,
+    );
+    await tab.sees(`1–${found.length} of ${found.length}`);
+    assert.deepEqual(await tab.page.locator("td .value").allTextContents(), found);
+  }
+});
+
+scenario("shows and edits rows beside text that is not UTF-8", "admin", async (tab) => {
+  await cluster.sql(`CREATE TABLE legacy (name TEXT, note);
+    INSERT INTO legacy VALUES ('Zoë', x'00ff'), (CAST(x'52656ee9' AS TEXT), 'old'), ('', 7)`);
+  const cells = ["Zoë", "x'00ff'", "Ren\ufffd (invalid UTF-8)", "old", "", "7"];
+  await tab.open("data?table=legacy");
+  await tab.sees("1–3 of 3");
+  assert.deepEqual(await tab.page.locator("td .value").allTextContents(), cells);
+  await tab.link("Open as query").click();
+  await tab.button("Run").click();
+  await tab.sees("3 rows");
+  assert.deepEqual(await tab.page.locator("td .value").allTextContents(), cells);
+
+  await tab.open("data?table=legacy");
+  await tab.sees("1–3 of 3");
+  await tab.button("Open row 2").click();
+  await tab.labelled("note").fill("new");
+  await tab.confirm("Save");
+  assert.equal(
+    await cluster.sql("SELECT typeof(name) || hex(name) FROM legacy WHERE note = 'new'"),
+    "text52656EE9",
+  );
+});

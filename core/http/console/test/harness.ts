@@ -25,7 +25,8 @@ after(() => Promise.all([browser?.close(), cluster.stop()]));
 export function scenario(name: string, user: User | null, body: (tab: Tab) => Promise<void>) {
   test(name, async () => {
     const httpCredentials = user ? { username: user, password: PASSWORD } : undefined;
-    const page = await browser!.newPage({ httpCredentials, viewport: SIZES.desktop });
+    const context = await browser!.newContext({ httpCredentials, viewport: SIZES.desktop });
+    const page = await context.newPage();
     const tab = new Tab(page, cluster.url("n1"));
     try {
       await body(tab);
@@ -35,7 +36,7 @@ export function scenario(name: string, user: User | null, body: (tab: Tab) => Pr
       await page.screenshot({ path: join(SCREENSHOTS, `failed-${name.replace(/\W+/g, "-")}.png`) });
       throw error;
     } finally {
-      await page.close();
+      await context.close();
     }
   });
 }

@@ -1,20 +1,21 @@
 import { authorization, httpError, request, url } from "./http";
 import type { Results } from "./types";
 
-function follow(href: string, download: string) {
-  Object.assign(document.createElement("a"), { href, download }).click();
-}
-
 export function save(name: string, content: Blob) {
   const href = URL.createObjectURL(content);
-  follow(href, name);
+  Object.assign(document.createElement("a"), { href, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }
 
-/** Lets the browser stream `path` to disk. A link cannot carry a token, so that case is buffered. */
+/** A link would stream to disk, but it carries no token, hides errors and takes the node's file name. */
 export async function download(name: string, path: string) {
-  if (authorization().Authorization) save(name, await (await request("GET", path)).blob());
-  else follow(url(path), name);
+  const response = await request("GET", path);
+  const content = await response.blob().catch(() => {
+    throw new Error(
+      "The download broke off, so nothing was saved. For a large database, use quorumlite backup.",
+    );
+  });
+  save(name, content);
 }
 
 /** Uses XMLHttpRequest, because `fetch` does not report the progress of an upload. */

@@ -22,6 +22,8 @@ export function setDatabase(name: string | undefined) {
   database = name;
 }
 
+export const currentDatabase = () => database;
+
 /** Resolves `path` beside /console/, which keeps a reverse proxy's prefix. */
 export function url(path: string) {
   const resolved = new URL(`..${path}`, location.origin + location.pathname);

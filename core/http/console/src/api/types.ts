@@ -85,6 +85,8 @@ export interface Member {
 export interface Feed {
   name: string;
   database: string;
+  /** The patterns of the other databases that it follows. */
+  databases: string[];
   tables: string[];
   position: number;
   acknowledged: number;
@@ -100,6 +102,7 @@ export interface Feed {
 export interface Commit {
   position: number;
   time_ms: number;
+  database: string;
   changes: Change[];
 }
 

@@ -1,10 +1,11 @@
 import { useNode } from "../node";
+import type { PageProps } from "../route";
 import { Card, NeedsPermission } from "../ui/basics";
 import { Automatic } from "./Automatic";
 import { Download } from "./Download";
 import { Restore } from "./Restore";
 
-export function BackupsPage() {
+export function BackupsPage({ databases: { current } }: PageProps) {
   const { can } = useNode();
   return (
     <>
@@ -13,9 +14,11 @@ export function BackupsPage() {
       </Card>
       <div class="columns">
         <Card title="Download">
-          {can("backup") ? <Download /> : <NeedsPermission name="backup" />}
+          {can("backup") ? <Download database={current} /> : <NeedsPermission name="backup" />}
         </Card>
-        <Card title="Restore">{can("load") ? <Restore /> : <NeedsPermission name="load" />}</Card>
+        <Card title="Restore">
+          {can("load") ? <Restore database={current} /> : <NeedsPermission name="load" />}
+        </Card>
       </div>
     </>
   );

@@ -5,12 +5,13 @@ import { useNode } from "../node";
 import { ErrorNotice } from "../ui/basics";
 import { Select, Switch } from "../ui/controls";
 
-export function Download() {
+export function Download({ database }: { database?: string }) {
   const { serving } = useNode().session;
   const [format, setFormat] = useState("SQLite file");
   const [compress, setCompress] = useState(false);
   const [vacuum, setVacuum] = useState(false);
   const { busy, error, run } = useAction();
+  const subject = database ?? "the default database";
   const script = format === "SQL script";
 
   function start() {
@@ -20,7 +21,8 @@ export function Download() {
       !serving && "noleader",
     ];
     const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
-    const name = `quorumlite-${time}.${script ? "sql" : "db"}${compress ? ".gz" : ""}`;
+    const stem = ["quorumlite", database?.replaceAll("/", "_"), time].filter(Boolean).join("-");
+    const name = `${stem}.${script ? "sql" : "db"}${compress ? ".gz" : ""}`;
     return download(name, `/db/backup?${flags.filter(Boolean).join("&")}`);
   }
 
@@ -29,8 +31,8 @@ export function Download() {
       <div class="body stack">
         <p class="muted">
           {serving
-            ? "A consistent copy that includes every acknowledged write."
-            : "This node’s own copy, which may lack the latest writes."}
+            ? `A consistent copy of ${subject} that includes every acknowledged write.`
+            : `This node’s own copy of ${subject}, which may lack the latest writes.`}
         </p>
         <Select
           label="Format"

@@ -5,7 +5,7 @@ import { bytes } from "../format";
 import { Notice } from "../ui/basics";
 import { Dialog } from "../ui/Dialog";
 
-export function Restore() {
+export function Restore({ database = "the default database" }: { database?: string }) {
   const [file, setFile] = useState<File>();
   const [confirming, setConfirming] = useState(false);
   const [sent, setSent] = useState<number>();
@@ -28,7 +28,7 @@ export function Restore() {
           aria-label="File to restore"
           onChange={(event) => setFile(event.currentTarget.files?.[0])}
         />
-        {done && <Notice tone="good" title={`Restored ${done.name}`} />}
+        {done && <Notice tone="good" title={`Restored ${done.name} into ${database}`} />}
         {done?.warnings.map((warning) => (
           <Notice tone="warn" title="Check the settings">
             {warning}
@@ -42,14 +42,14 @@ export function Restore() {
       </footer>
       {file && confirming && (
         <Dialog
-          title={`Restore ${file.name}?`}
+          title={`Restore ${file.name} into ${database}?`}
           verb="Restore"
           danger
           onSubmit={() => restore(file)}
           onClose={() => setConfirming(false)}
         >
           <p>
-            A SQLite file <strong>replaces the whole database on every node</strong>. A script runs
+            A SQLite file <strong>replaces all of {database} on every node</strong>. A script runs
             on the existing data. Neither can be undone.
           </p>
           {sent !== undefined &&

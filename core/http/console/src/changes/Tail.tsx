@@ -20,6 +20,7 @@ interface Entry {
   key: string;
   position: number;
   time_ms: number;
+  database: string;
   change: Change;
 }
 
@@ -31,9 +32,9 @@ export function Tail({ feed }: { feed: Feed }) {
   const [paused, setPaused] = useState(false);
   const path = `/api/feeds/${encodeURIComponent(feed.name)}/changes?exact&skip&after=${after}`;
   const stream = useStream(paused ? undefined : { path }, {
-    commit({ position, time_ms, changes }: Commit) {
+    commit({ position, time_ms, database, changes }: Commit) {
       const added = changes
-        .map((change, i) => ({ key: `${position}.${i}`, position, time_ms, change }))
+        .map((change, i) => ({ key: `${position}.${i}`, position, time_ms, database, change }))
         .reverse();
       setEntries((old) => [...added, ...old].slice(0, MAX_CHANGES));
     },
@@ -41,6 +42,7 @@ export function Tail({ feed }: { feed: Feed }) {
       setSkipped((old) => old + to - from + 1),
   });
 
+  const followsOthers = feed.databases.length > 0;
   const actions = (
     <>
       {!paused && <StreamBadge {...stream} />}
@@ -51,14 +53,25 @@ export function Tail({ feed }: { feed: Feed }) {
     <Card title={`Latest changes in ${feed.name}`} actions={actions}>
       <ErrorNotice error={stream.error} />
       {entries.length ? (
-        <Table title="Changes" headings={["Position", "Time", "Change", "Table", "Values"]}>
-          {entries.map(({ key, position, time_ms, change }) => (
+        <Table
+          title="Changes"
+          headings={[
+            "Position",
+            "Time",
+            "Change",
+            ...(followsOthers ? ["Database"] : []),
+            "Table",
+            "Values",
+          ]}
+        >
+          {entries.map(({ key, position, time_ms, database, change }) => (
             <tr key={key}>
               <td class="muted">{count(position)}</td>
               <td class="muted">{time(time_ms)}</td>
               <td>
                 <Badge tone={TONES[change.op]}>{change.op}</Badge>
               </td>
+              {followsOthers && <td>{database}</td>}
               <td>{change.table}</td>
               <td class="wrap">
                 <Values {...change} />

@@ -6,7 +6,7 @@ import { useNode } from "../node";
 import { Empty, ErrorNotice } from "../ui/basics";
 import { Cell } from "../ui/Cell";
 import { Dialog } from "../ui/Dialog";
-import { toText } from "../values";
+import { isInvalidText, toText } from "../values";
 import { equalTo, selectCommon, type Filter } from "./statements";
 
 interface Props {
@@ -32,6 +32,7 @@ export function CommonValues({ table, column, filters, onChoose, onClose }: Prop
         {data?.map(({ value, rows }) => (
           <button
             type="button"
+            disabled={isInvalidText(value)}
             style={{ backgroundSize: `${(100 * rows) / data[0]!.rows}%` }}
             onClick={(event) => {
               onChoose(equalTo(table, column, value));

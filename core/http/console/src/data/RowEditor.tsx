@@ -3,13 +3,8 @@ import type { Column, SchemaObject } from "../api/schema";
 import { execute, type Statement } from "../api/sql";
 import { Select } from "../ui/controls";
 import { Dialog } from "../ui/Dialog";
-import { parse, toText, typeOf, TYPES, usualType, type Value, type ValueType } from "../values";
-import { deleteRow, insertRow, updateRow, type Field } from "./statements";
-
-export interface StoredRow {
-  key: Field[];
-  values: Value[];
-}
+import { parse, toText, typeOf, TYPES, usualType, type ValueType } from "../values";
+import { deleteRow, insertRow, updateRow, type Field, type StoredRow } from "./statements";
 
 interface Draft {
   type: ValueType | "default";
@@ -26,7 +21,7 @@ interface Props {
   onClose(): void;
 }
 
-/** Writes only the edited columns, and only if they still have the values that the user saw. */
+/** Writes only the edited columns, and only if the whole row still has the values that the user saw. */
 export function RowEditor({ table, row, focused, onChange, onClose }: Props) {
   const [initial] = useState(
     () =>
@@ -35,7 +30,6 @@ export function RowEditor({ table, row, focused, onChange, onClose }: Props) {
   );
   const [drafts, setDrafts] = useState(initial);
   const [deleting, setDeleting] = useState(false);
-  const stored = row?.values.map((value, i): Field => [table.columns[i]!.name, value]) ?? [];
 
   async function write(statement: Statement) {
     const changed = await execute(statement).finally(onChange);
@@ -59,8 +53,7 @@ export function RowEditor({ table, row, focused, onChange, onClose }: Props) {
       }
     });
     if (!row) return write(insertRow(table, fields));
-    const expected = [...row.key, ...stored.filter((_, i) => edited(i))];
-    if (fields.length) await write(updateRow(table, fields, expected));
+    if (fields.length) await write(updateRow(table, fields, row));
   }
 
   return (
@@ -93,7 +86,7 @@ export function RowEditor({ table, row, focused, onChange, onClose }: Props) {
           title="Delete this row?"
           verb="Delete"
           danger
-          onSubmit={() => write(deleteRow(table, [...row.key, ...stored])).then(onClose)}
+          onSubmit={() => write(deleteRow(table, row)).then(onClose)}
           onClose={() => setDeleting(false)}
         >
           <p>This cannot be undone. Foreign keys and triggers may change other rows too.</p>

@@ -6,9 +6,9 @@ import { useNode } from "../node";
 import { link } from "../route";
 import { Empty, ErrorNotice } from "../ui/basics";
 import { Grid, PAGE_SIZE, Pager, RowDetails } from "../ui/Grid";
-import { toText, type Value } from "../values";
+import { equal, toText, type Value } from "../values";
 import { Filters } from "./Filters";
-import { RowEditor, type StoredRow } from "./RowEditor";
+import { RowEditor } from "./RowEditor";
 import {
   keyColumns,
   selectAll,
@@ -16,6 +16,7 @@ import {
   selectPage,
   selectRow,
   type Field,
+  type StoredRow,
   type View,
 } from "./statements";
 import { parentLink, viewLink } from "./view";
@@ -63,8 +64,16 @@ export function Rows({ table, schema, view, revision, onChange }: Props) {
 
   async function open(preview: Value[], column?: number) {
     const key = keyNames.map((name, i): Field => [name, preview[columns.length + i]!]);
-    const [values] = await query(selectRow(table, key), level);
-    if (!values) throw new Error("This row no longer exists.");
+    const [found] = await query(selectRow(table, key), level);
+    if (!found) throw new Error("This row no longer exists.");
+    const values = found.slice(0, columns.length);
+    // Another row may have got its key.
+    if (editable && !found.slice(columns.length).every((value, i) => equal(value, preview[i]!))) {
+      onChange();
+      throw new Error(
+        "This row has changed or been replaced. Check the new list, and open it again.",
+      );
+    }
     setDialog((current) => current ?? { row: { key, values }, column });
   }
 

@@ -3,7 +3,8 @@
 import type { SchemaObject } from "../api/schema";
 import type { Statement } from "../api/sql";
 import type { Sort } from "../ui/Grid";
-import { NUMBER, toText, typeOf, type Value } from "../values";
+import { isInvalidText, NUMBER, toText, typeOf, type Value } from "../values";
+import { containsPatterns } from "./contains";
 
 export const OPERATORS = [
   "=",
@@ -30,6 +31,11 @@ export interface View {
 }
 
 export type Field = [column: string, value: Value];
+
+export interface StoredRow {
+  key: Field[];
+  values: Value[];
+}
 
 /** More than a cell displays, so a shortened value always ends with an ellipsis. */
 export const FETCHED_LENGTH = 200;
@@ -70,7 +76,12 @@ export function equalTo(table: SchemaObject, column: string, stored: Value): Fil
 function condition(table: SchemaObject, { column, operator, value }: Filter): string {
   const name = quote(column);
   if (operator.startsWith("is")) return `${name} ${operator.toUpperCase()}`;
-  if (operator === "contains") return `instr(lower(${name}), lower(${literal(value)}))`;
+  if (operator === "contains") {
+    const tests = containsPatterns(value).map(
+      (pattern) => `CAST(${name} AS TEXT) GLOB ${literal(pattern)}`,
+    );
+    return `(${tests.join(" OR ")})`;
+  }
   const bare = isLiteral(table, column, value);
   return `${name} ${operator} ${bare ? value : literal(value)}`;
 }
@@ -99,6 +110,14 @@ export const selectCommon = (table: SchemaObject, filters: Filter[], column: str
   GROUP BY 1 HAVING ifnull(length(${quote(column)}), 0) < ${FETCHED_LENGTH}
   ORDER BY 2 DESC, 1 LIMIT ${COMMON_VALUES}`;
 
+const previews = ({ columns }: SchemaObject) =>
+  columns
+    .map(({ name }) => quote(name))
+    .map(
+      (name) =>
+        `iif(length(${name}) > ${FETCHED_LENGTH}, substr(${name}, 1, ${FETCHED_LENGTH}), ${name})`,
+    );
+
 /** Selects the columns and then the key. Long values are shortened if the key can fetch them later. */
 export function selectPage(
   table: SchemaObject,
@@ -106,22 +125,32 @@ export function selectPage(
   limit: number,
 ): string {
   const key = keyColumns(table);
-  const previews = table.columns
-    .map(({ name }) => quote(name))
-    .map(
-      (name) =>
-        `iif(length(${name}) > ${FETCHED_LENGTH}, substr(${name}, 1, ${FETCHED_LENGTH}), ${name})`,
-    );
-  const list = key.length ? [...previews, ...key.map(quote)].join(", ") : "*";
+  const list = key.length ? [...previews(table), ...key.map(quote)].join(", ") : "*";
   return `SELECT ${list} ${from(table, filters)}${orderBy(sort, key)} LIMIT ${limit} OFFSET ${offset}`;
 }
 
-const matches = (fields: Field[]) => fields.map(([name]) => `${quote(name)} IS ?`).join(" AND ");
-const values = (fields: Field[]) => fields.map(([, value]) => value);
+const matches = (fields: Field[], collation = "") =>
+  fields.map(
+    ([name, value]) =>
+      `${quote(name)}${collation} IS ${isInvalidText(value) ? "CAST(? AS TEXT)" : "?"}`,
+  );
+const values = (fields: Field[]) =>
+  fields.map(([, value]) => (isInvalidText(value) ? { blob: value.blob } : value));
 
+/** Selects the columns, and then their previews as in `selectPage`. */
 export function selectRow(table: SchemaObject, key: Field[]): Statement {
-  const list = table.columns.map(({ name }) => quote(name)).join(", ");
-  return [`SELECT ${list} FROM ${quote(table.name)} WHERE ${matches(key)}`, ...values(key)];
+  const list = [...table.columns.map(({ name }) => quote(name)), ...previews(table)].join(", ");
+  return [
+    `SELECT ${list} FROM ${quote(table.name)} WHERE ${matches(key).join(" AND ")}`,
+    ...values(key),
+  ];
+}
+
+/** A new row can get the key of a deleted one, so only all values together identify a row. */
+function whereUnchanged({ columns }: SchemaObject, row: StoredRow): Statement {
+  const stored = row.values.map((value, i): Field => [columns[i]!.name, value]);
+  const tests = [...matches(row.key), ...matches(stored, " COLLATE BINARY")];
+  return [`WHERE ${tests.join(" AND ")}`, ...values([...row.key, ...stored])];
 }
 
 export function insertRow(table: SchemaObject, fields: Field[]): Statement {
@@ -131,14 +160,17 @@ export function insertRow(table: SchemaObject, fields: Field[]): Statement {
   return [`INSERT INTO ${quote(table.name)} ${content}`, ...values(fields)];
 }
 
-export function updateRow(table: SchemaObject, fields: Field[], expected: Field[]): Statement {
+export function updateRow(table: SchemaObject, fields: Field[], row: StoredRow): Statement {
+  const [where, ...expected] = whereUnchanged(table, row);
   const assignments = fields.map(([name]) => `${quote(name)} = ?`).join(", ");
   return [
-    `UPDATE ${quote(table.name)} SET ${assignments} WHERE ${matches(expected)}`,
-    ...values([...fields, ...expected]),
+    `UPDATE ${quote(table.name)} SET ${assignments} ${where}`,
+    ...values(fields),
+    ...expected,
   ];
 }
 
-export function deleteRow(table: SchemaObject, expected: Field[]): Statement {
-  return [`DELETE FROM ${quote(table.name)} WHERE ${matches(expected)}`, ...values(expected)];
+export function deleteRow(table: SchemaObject, row: StoredRow): Statement {
+  const [where, ...expected] = whereUnchanged(table, row);
+  return [`DELETE FROM ${quote(table.name)} ${where}`, ...expected];
 }

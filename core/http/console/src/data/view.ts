@@ -2,7 +2,7 @@
 
 import type { Column, SchemaObject } from "../api/schema";
 import { link } from "../route";
-import { toText, type Value } from "../values";
+import { isInvalidText, toText, type Value } from "../values";
 import { equalTo, FETCHED_LENGTH, OPERATORS, type View } from "./statements";
 
 /** Anyone can write a link, so the parts that go into SQL unquoted are validated. */
@@ -35,7 +35,8 @@ export function viewLink(table: string, { filters, sort, offset }: View): string
 
 /** Links to the row that a foreign key refers to, unless `value` may have been shortened. */
 export function parentLink(schema: SchemaObject[], { references }: Column, value: Value) {
-  if (!references || !value || toText(value).length >= FETCHED_LENGTH) return undefined;
+  if (!references || !value || isInvalidText(value) || toText(value).length >= FETCHED_LENGTH)
+    return undefined;
   const same = (a: string, b: string) => a.toLowerCase() === b.toLowerCase();
   const parent = schema.find(({ type, name }) => type === "table" && same(name, references.table));
   const key = parent?.columns.find(({ name, primaryKey }) =>

@@ -33,9 +33,7 @@ export function DatabasesPage({ databases }: PageProps) {
           {names.slice(0, MAX_ROWS).map((name) => (
             <tr key={name}>
               <th scope="row">
-                <a href={link("data")} onClick={() => databases.choose(name)}>
-                  {name}
-                </a>
+                <a href={link("data", {}, name)}>{name}</a>
               </th>
               <td class="actions">
                 {name !== "main" && (

@@ -1,14 +1,22 @@
-import { useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { get, setDatabase } from "../api/http";
-import { useLoad, useStored } from "../hooks";
+import { useLoad } from "../hooks";
 import type { NodeState } from "../node";
+import { currentRoute, link, type Route } from "../route";
 
 const POLL_MS = 10_000;
 const MAIN = "main";
 
-/** The node's databases, and the one that this tab's requests use. */
-export function useDatabases(node?: NodeState) {
-  const [chosen, choose] = useStored("sessionStorage", "database", MAIN);
+function linkTo(database: string) {
+  const { page, params } = currentRoute();
+  return link(page, params, database);
+}
+
+/**
+ * The node's databases, and the one that this tab's requests use. That is the one in the URL, even
+ * if it has been dropped: what the user meant for it must fail, and not reach another.
+ */
+export function useDatabases(route: Route, node?: NodeState) {
   const [changes, setChanges] = useState(0);
   const mayList = node?.can("query");
   const { data, error } = useLoad(
@@ -18,10 +26,21 @@ export function useDatabases(node?: NodeState) {
     POLL_MS,
   );
   const names = data?.databases ?? [];
-  const current = [chosen, MAIN].find((name) => names.includes(name)) ?? names[0];
+  const chosen = route.params.get("db") || undefined;
+  const current: string | undefined = chosen ?? (names.includes(MAIN) ? MAIN : names[0]);
   setDatabase(current);
-  const reload = () => setChanges((count) => count + 1);
-  return { names, current, choose, reload, isKnown: !mayList || Boolean(data ?? error) };
+  // The default depends on the list, so it is fixed in the URL before the list can change.
+  useLayoutEffect(() => {
+    if (current && !currentRoute().params.get("db")) location.replace(linkTo(current));
+  }, [route, current]);
+  return {
+    names,
+    current,
+    choose: (name: string) => location.assign(linkTo(name)),
+    reload: () => setChanges((count) => count + 1),
+    isKnown: !mayList || Boolean(data ?? error),
+    isMissing: Boolean(data && current && !names.includes(current)),
+  };
 }
 
 export type Databases = ReturnType<typeof useDatabases>;

@@ -3,6 +3,7 @@ import { get, request } from "../api/http";
 import type { DeviceToken } from "../api/types";
 import { dateTime, plural } from "../format";
 import { useLoad } from "../hooks";
+import type { PageProps } from "../route";
 import { Badge, Card, Empty, ErrorNotice, Notice, Table } from "../ui/basics";
 import { Select } from "../ui/controls";
 import { ConfirmButton, Dialog } from "../ui/Dialog";
@@ -10,7 +11,7 @@ import { ConfirmButton, Dialog } from "../ui/Dialog";
 const REFRESH_MS = 10_000;
 const path = (name: string) => `/api/tokens/${encodeURIComponent(name)}`;
 
-export function DevicesPage() {
+export function DevicesPage({ databases }: PageProps) {
   const [issuing, setIssuing] = useState(false);
   // The token is a secret, so it never goes into the URL or the browser's storage.
   const [issued, setIssued] = useState<string>();
@@ -56,7 +57,12 @@ export function DevicesPage() {
         )}
       </Card>
       {issuing && (
-        <NewToken existing={tokens} onIssued={setIssued} onClose={() => setIssuing(false)} />
+        <NewToken
+          database={databases.current ?? "main"}
+          existing={tokens}
+          onIssued={setIssued}
+          onClose={() => setIssuing(false)}
+        />
       )}
       {issued && !issuing && (
         <Dialog title="Copy the token now" onClose={() => setIssued(undefined)}>
@@ -100,15 +106,16 @@ function TokenRow({ token, onRevoke }: { token: DeviceToken; onRevoke(): Promise
 }
 
 interface NewTokenProps {
+  database: string;
   existing: DeviceToken[];
   onIssued(token: string): void;
   onClose(): void;
 }
 
-function NewToken({ existing, onIssued, onClose }: NewTokenProps) {
+function NewToken({ database, existing, onIssued, onClose }: NewTokenProps) {
   const [name, setName] = useState("");
   const [rights, setRights] = useState("read");
-  const [list, setList] = useState("main");
+  const [list, setList] = useState(database);
   const [days, setDays] = useState(90);
 
   async function issue() {

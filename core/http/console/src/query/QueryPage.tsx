@@ -71,18 +71,27 @@ export function QueryPage({ params }: PageProps) {
     if (on) start("live");
   }
 
+  /** A key that stays down would run the SQL again and again. */
+  function ignoreHeldKey(event: KeyboardEvent) {
+    const runs = event.ctrlKey || event.metaKey || event.target === runButton.current;
+    if (!event.repeat || event.key !== "Enter" || !runs) return;
+    event.preventDefault();
+    event.stopPropagation();
+  }
+
   const output = run && { ...run, onDone: () => setFinishedId(run.id) };
   return (
     <div class="query-layout">
       <div class="stack">
-        <div class="card unclipped">
+        <div class="card unclipped" onKeyDownCapture={ignoreHeldKey}>
           <div class="editor" ref={host} />
           <footer class="row">
             <button
               ref={runButton}
               class="primary"
               aria-disabled={running}
-              onClick={() => start(live ? "live" : "results")}
+              // A quick write can finish between the two clicks of a double click.
+              onClick={({ detail }) => detail < 2 && start(live ? "live" : "results")}
             >
               Run
             </button>

@@ -4,22 +4,29 @@ import { save } from "../api/files";
 import { errorOf } from "../api/sql";
 import type { Result } from "../api/types";
 import { plural } from "../format";
-import { Card, ErrorNotice, Notice } from "../ui/basics";
+import { useAction } from "../hooks";
+import { Badge, Card, ErrorNotice, Notice } from "../ui/basics";
 import { Grid, PAGE_SIZE, Pager } from "../ui/Grid";
 import { toCsv, toJson } from "./export";
+import type { Fate } from "./transactions";
+import { toXlsx } from "./xlsx";
 
 export function ResultCard({
   title,
   statement,
   result,
+  fate,
   badge,
 }: {
   title: string;
   statement?: string;
   result: Result;
+  fate?: Fate;
   badge?: ComponentChildren;
 }) {
   const [wanted, setOffset] = useState(0);
+  const exporting = useAction();
+  const undone = fate && <Badge tone="warn">{fate}</Badge>;
   const { columns, values = [], rows_affected: changed = 0 } = result;
   const writes = changed > 0 || /^(INSERT|REPLACE|UPDATE|DELETE)\b/i.test(statement ?? "");
   if (result.error)
@@ -33,7 +40,11 @@ export function ResultCard({
       <Card
         caption={statement}
         title={title}
-        actions={<span class="muted">{writes ? `${plural(changed, "row")} changed` : "Done"}</span>}
+        actions={
+          undone ?? (
+            <span class="muted">{writes ? `${plural(changed, "row")} changed` : "Done"}</span>
+          )
+        }
       />
     );
 
@@ -44,7 +55,16 @@ export function ResultCard({
   const actions = (
     <>
       {badge}
+      {undone}
       <span class="muted">{size}</span>
+      <button
+        aria-label="Export XLSX"
+        onClick={() =>
+          exporting.run(async () => save("result.xlsx", await toXlsx(columns, values)))
+        }
+      >
+        XLSX
+      </button>
       <button
         aria-label="Export CSV"
         onClick={() => save("result.csv", new Blob([toCsv(columns, values)]))}
@@ -61,6 +81,7 @@ export function ResultCard({
   );
   return (
     <Card caption={statement} title={title} actions={actions}>
+      <ErrorNotice error={exporting.error} />
       {result.truncated && (
         <Notice tone="warn" title={`Only the first ${size} were fetched`}>
           Raise the row limit to see or export more.

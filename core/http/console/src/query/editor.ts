@@ -11,6 +11,7 @@ import { Compartment } from "@codemirror/state";
 import { EditorView, keymap, lineNumbers, placeholder } from "@codemirror/view";
 import { hasRows, type SchemaObject } from "../api/schema";
 import { editorTheme } from "./editorTheme";
+import { splitScript } from "./script";
 
 export class Editor {
   readonly view: EditorView;
@@ -76,15 +77,11 @@ export class Editor {
     const { state } = this.view;
     const { empty, head } = state.selection.main;
     if (!empty) return this.script();
-    const statements = statementRanges(state.sliceDoc());
+    const statements = splitScript(state.sliceDoc());
     const found = statements.find(({ to }) => to >= head) ?? statements.at(-1);
     return found ? state.sliceDoc(found.from, found.to) : "";
   }
 }
-
-/** The parser splits at semicolons, even within the body of a trigger. */
-export const statementRanges = (script: string) =>
-  SQLite.language.parser.parse(script).topNode.getChildren("Statement");
 
 /** Chromium would keep the replaced text's colour with an inline style, which the policy forbids. */
 function typeOverSelection({ inputType, data, cancelable }: InputEvent, view: EditorView) {

@@ -1,9 +1,21 @@
-import { toText, typeOf, type Value } from "../values";
+import { isInvalidText, toText, typeOf, type Value } from "../values";
 
-/** RFC 4180. Text is always quoted, so NULL differs from the empty text. Blobs are hexadecimal. */
+/** Where a spreadsheet may begin a formula. Some also split fields at semicolons or tabs. */
+const FORMULA = /(?<=^|[;\t])(?=[\s"]*[=+\-@＝＋－＠])/g;
+
+const isNumber = (value: Value) => ["integer", "real"].includes(typeOf(value));
+/** JSON has no infinity, but parsers round this number to it. */
+const numeral = (value: Value) => toText(value).replace("Infinity", "9e999");
+
+/**
+ * RFC 4180. Text is always quoted, so NULL differs from the empty text. Blobs are hexadecimal.
+ * Quotes do not stop a formula, so an apostrophe precedes it.
+ */
 export function toCsv(columns: string[], rows: Value[][]): string {
   const field = (value: Value) =>
-    typeof value === "string" ? `"${value.replaceAll('"', '""')}"` : toText(value);
+    typeof value === "string"
+      ? `"${value.replace(FORMULA, "'").replaceAll('"', '""')}"`
+      : numeral(value);
   return [columns, ...rows].map((row) => `${row.map(field).join(",")}\r\n`).join("");
 }
 
@@ -11,7 +23,9 @@ export function toCsv(columns: string[], rows: Value[][]): string {
 export function toJson(columns: string[], rows: Value[][]): string {
   const keys = uniqueNames(columns).map((name) => JSON.stringify(name));
   const field = (value: Value) =>
-    ["integer", "real"].includes(typeOf(value)) ? toText(value) : JSON.stringify(value);
+    isNumber(value)
+      ? numeral(value)
+      : JSON.stringify(isInvalidText(value) ? { blob: value.blob } : value);
   const objects = rows.map(
     (row) => `\n  {${row.map((value, i) => `${keys[i]}: ${field(value)}`).join(", ")}}`,
   );

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { ApiError } from "../api/http";
-import { query, send } from "../api/sql";
+import { query, recoverText, send } from "../api/sql";
 import { useStream } from "../api/stream";
 import type { Result } from "../api/types";
 import { duration, plural } from "../format";
@@ -10,8 +10,9 @@ import { useLoad } from "../hooks";
 import { useNode } from "../node";
 import { Badge, Card, Empty, ErrorNotice, Notice, StreamBadge } from "../ui/basics";
 import { toText } from "../values";
-import { statementRanges } from "./editor";
 import { ResultCard } from "./ResultCard";
+import { splitScript } from "./script";
+import { fates } from "./transactions";
 
 export interface OutputProps {
   sql: string;
@@ -25,18 +26,22 @@ export function Results({ sql, level, limit, onDone }: OutputProps) {
   const { data, error } = useLoad(async (signal) => {
     const endpoint = !can("execute") ? "query" : can("query") ? "request" : "execute";
     const start = performance.now();
-    const results = await send(
-      endpoint,
-      [[sql]],
-      { level, max_rows: String(limit) },
-      signal,
-    ).finally(onDone);
+    const statements = splitScript(sql);
+    const flags = { level, max_rows: String(limit) };
+    const results = await send(endpoint, [[sql]], flags, signal)
+      .then((results) =>
+        statements.length === 1 && can("query")
+          ? recoverText(results, [statements[0]!.sql], flags, signal)
+          : results,
+      )
+      .finally(onDone);
     const ms = performance.now() - start;
-    // Results are labelled only if the editor and SQLite agree on the number of statements.
-    const ranges = statementRanges(sql);
-    const statements =
-      ranges.length === results.length ? ranges.map(({ from, to }) => sql.slice(from, to)) : [];
-    return { results, statements, ms };
+    // The node may refuse a script for any of its statements, with a single result. A result after
+    // the first error concerns the whole run.
+    const isRefused = statements.length > 1 && results.length === 1;
+    const ran = isRefused ? 0 : results.findIndex(({ error }) => error) + 1 || results.length;
+    const captions = statements.slice(0, ran).map(({ from, to }) => sql.slice(from, to));
+    return { results, captions, fates: fates(statements, results), ms };
   }, []);
   if (!data) return error ? <ErrorNotice error={error} /> : <Empty title="Running…" />;
   return (
@@ -46,7 +51,12 @@ export function Results({ sql, level, limit, onDone }: OutputProps) {
         {data.results.some(({ error }) => error) && <Badge tone="bad">Stopped at an error</Badge>}
       </p>
       {data.results.map((result, i) => (
-        <ResultCard title={`Result ${i + 1}`} statement={data.statements[i]} result={result} />
+        <ResultCard
+          title={`Result ${i + 1}`}
+          statement={data.captions[i]}
+          fate={data.fates.get(i)}
+          result={result}
+        />
       ))}
     </>
   );

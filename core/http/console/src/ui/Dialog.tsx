@@ -43,7 +43,12 @@ export function Dialog({ title, verb, danger, onSubmit, onClose, actions, childr
               {onSubmit ? "Cancel" : "Close"}
             </button>
             {onSubmit && (
-              <button class={danger ? "primary danger" : "primary"} aria-disabled={busy}>
+              <button
+                class={danger ? "primary danger" : "primary"}
+                aria-disabled={busy}
+                // The first click of a double click may already have failed, after writing a part.
+                onClick={(event) => event.detail > 1 && event.preventDefault()}
+              >
                 {busy ? "Working…" : verb}
               </button>
             )}

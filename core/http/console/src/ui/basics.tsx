@@ -1,7 +1,8 @@
 import type { ComponentChildren } from "preact";
-import { ApiError } from "../api/http";
+import { ApiError, currentDatabase } from "../api/http";
 import type { StreamState } from "../api/stream";
 import type { Member, Permission } from "../api/types";
+import { link } from "../route";
 
 export type Tone = "good" | "warn" | "bad" | "neutral";
 
@@ -98,8 +99,9 @@ export function NeedsPermission({ name }: { name: Permission }) {
 
 /** A member's ID, with a link to its console if it has one. */
 export function ConsoleLink({ member: { node_id, http_url } }: { member: Member }) {
+  const route = (currentDatabase() ?? "main") === "main" ? "" : link("");
   return http_url?.match(/^https?:/) ? (
-    <a href={`${http_url}/console/`}>{node_id}</a>
+    <a href={`${http_url}/console/${route}`}>{node_id}</a>
   ) : (
     <>{node_id}</>
   );
