@@ -45,7 +45,7 @@ impl Consensus {
     }
 
     /// Appends `entry` if this node still leads in `term`, and waits until it has applied it. The
-    /// entry makes a database grow by `growth` bytes. Without growth, it is accepted on a full disk
+    /// entry makes the files grow by `growth` bytes. Without growth, it is accepted on a full disk
     /// too.
     ///
     /// It calls `when_logged` if the entry is in this node's log and not yet applied. Returns the

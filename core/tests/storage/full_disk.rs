@@ -131,6 +131,27 @@ async fn the_only_node_refuses_small_changes_to_more_pages_than_its_wal_can_take
     node.close().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_database_is_read_and_emptied_on_a_disk_that_another_program_filled() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(_disk) = SmallDisk::mount(dir.path().to_owned(), 64) else { return };
+    let data = dir.path().join("node");
+    let node = Node::open(Config::new(&data)).await.unwrap();
+    let tenant = node.create_database("ann", None).await.unwrap();
+    tenant.execute("CREATE TABLE t AS SELECT zeroblob(20000) AS x", ()).await.unwrap();
+    eventually("a ballast", || async { data.join("quorumlite.ballast").metadata().ok() }).await;
+    let is_closed = || {
+        let mut files = fs::read_dir(data.join("databases")).unwrap().flatten();
+        !files.any(|file| file.file_name().to_string_lossy().ends_with("-shm"))
+    };
+    eventually("the database is closed", || async { is_closed().then_some(()) }).await;
+    fs::write(dir.path().join("filler"), vec![1; 64 << 20]).unwrap_err();
+
+    assert_eq!(integer(&tenant.query("SELECT count(*) FROM t", ()).await.unwrap()), 1);
+    assert_eq!(tenant.execute("DELETE FROM t", ()).await.unwrap().rows_affected, 1);
+    node.close().await.unwrap();
+}
+
 /// Opens a cluster whose nodes have disks of these sizes.
 async fn cluster(
     dir: &Path,
@@ -256,6 +277,19 @@ async fn a_follower_reads_what_it_has_while_a_commit_does_not_fit_also_after_a_r
     }
     disks[2].set("size=200m", 0).unwrap();
     assert_rows(&nodes[2], 150).await;
+    close(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_vacuum_that_does_not_fit_in_the_wals_of_a_majority_fails_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_disks, _, nodes)) = cluster(dir.path(), &[200, 24, 24]).await else { return };
+    let rows = fill(&nodes[0]).await;
+    // The later pages move, but they are so alike that this is small in the log.
+    nodes[0].execute("DELETE FROM t WHERE id = 1", ()).await.unwrap();
+    assert_full(&nodes[0].execute("VACUUM", ()).await.unwrap_err());
+    nodes[1].execute("DELETE FROM t WHERE id = 2", ()).await.unwrap();
+    assert_rows(&nodes[2], rows - 2).await;
     close(&nodes).await;
 }
 

@@ -25,6 +25,7 @@ use quorumlite_system::{
 use super::UPLOAD_TIME;
 use super::gates::{Entered, Gates, Mode, Subject, Subjects, exclusive};
 use super::records::{Derived, RecordDeriver};
+use super::size_limits::writable_for_wal;
 use crate::codec;
 use crate::proto::{AppendedCommits, CommitRequest, CommitResponse};
 use crate::replica::Replica;
@@ -138,6 +139,8 @@ impl Decider {
             growth.saturating_sub(first.as_ref().map_or(0, |first| store.staged_bytes(first)));
 
         request.changes.retain(|change| change.state.is_some());
+        let growth =
+            growth.max(writable_for_wal(&self.replica, &request.database, &request.changes));
         let is_chunk = first.as_ref().is_some_and(|first| first.is_chunk);
         let Derived { records, entered: _records_entered } =
             if is_chunk || request.changes.is_empty() {

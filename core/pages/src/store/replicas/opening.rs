@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use quorumlite_base::error::Result;
 use quorumlite_base::host::private::{self, Existing};
-use quorumlite_base::host::{files, system};
+use quorumlite_base::host::{ballast, files, system};
 
 use super::Replicas;
 use crate::checksum_file::ChecksumFile;
@@ -52,6 +52,8 @@ impl Replicas {
         {
             return Ok(());
         }
+        // Even a read needs a new WAL index.
+        ballast::release_if_full(self.places.dir());
         if let Some(writer) = open_existing(&paths, Some(synced))? {
             self.open.add(database, file, writer);
         }

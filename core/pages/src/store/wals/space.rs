@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use quorumlite_base::host::ballast;
 use quorumlite_base::host::disk::Space;
 
 use super::Wals;
@@ -39,12 +40,23 @@ impl Wals {
         by_database.into_iter().all(|(name, changes)| self.has_space(name, &changes))
     }
 
+    /// The size of the frames that `changes` add to the WAL of `name`, or 0 if they are few. The
+    /// changes follow the applied ones. This does not block.
+    pub fn large_frame_bytes(&self, name: &str, changes: &[Change]) -> u64 {
+        if !changes.iter().any(is_large) {
+            return 0;
+        }
+        let changes: Vec<_> = changes.iter().map(|change| (u64::MAX, change)).collect();
+        frame_bytes(&self.catalog.database(name), &changes, 0, false)
+    }
+
     fn has_space(&self, name: &str, changes: &[(u64, &Change)]) -> bool {
         let database = self.catalog.database(name);
         let path = self.places.paths(name).database;
         if frame_bytes(&database, changes, 0, false) <= free_bytes(&path) {
             return true;
         }
+        ballast::release_if_full(self.places.dir());
         let fits = || self.growth(&database, changes) <= free_bytes(&path);
         // After a checkpoint, the frames can overwrite the old ones.
         fits() || (self.checkpoint(name, false).is_ok() && fits())
