@@ -299,7 +299,10 @@ impl Executor {
             self.limits.count_abandoned(&queue.name, stuck.is_some().into());
             queue.expire(self.limits.refusal(&queue.name));
             if let Some((thread, generation)) = stuck {
-                tracing::warn!(database = queue.name, "a write has not stopped at its deadline");
+                tracing::warn!(
+                    database = queue.name,
+                    "ending a write that is past its deadline or has lost its caller"
+                );
                 self.databases.write_locks.locks.revoke(&queue.name, thread);
                 if self.start_worker(&queue, generation).is_err() {
                     let mut queues = self.queues.lock();

@@ -22,6 +22,9 @@ use super::messages::{Identified, MAX_GROUP_BYTES, MAX_GROUP_WRITES, limit_resul
 
 /// A write that still runs this long after its deadline is stuck in one of SQLite's instructions.
 const STUCK_TIME: Duration = Duration::from_millis(200);
+/// How long a small write runs on while nobody waits for it. A sender whose attempt has timed out
+/// sends a copy within this time.
+const RESEND_TIME: Duration = Duration::from_millis(1500);
 
 pub(super) struct Queue {
     pub(super) name: String,
@@ -37,6 +40,8 @@ struct State {
     /// Identifies the thread that may take batches. `None` once the queue has ended.
     generation: Option<u64>,
     running: Option<Running>,
+    /// The running write, and since when nobody has waited for it.
+    unwanted: Option<(Place, Instant)>,
     /// The device whose write was last seen running in the current batch.
     device: Option<u64>,
     suspects: Suspects,
@@ -238,7 +243,9 @@ impl Queue {
 
     /// Lets [`Queue::abandon_stuck`] see what SQLite runs, until [`Queue::leave`].
     pub(super) fn enter(&self, running: Running) {
-        self.state.lock().running = Some(running);
+        let mut state = self.state.lock();
+        state.running = Some(running);
+        state.unwanted = None;
     }
 
     /// Returns false if the thread has been abandoned. It must then leave the batch alone.
@@ -258,12 +265,14 @@ impl Queue {
         expected
     }
 
-    /// If the thread is stuck, fails its write and returns the thread and the generation of the
-    /// next. [`Queue::expire`] then answers that write.
+    /// If the thread is stuck, or its write has lost its caller, fails that write and returns the
+    /// thread and the generation of the next. [`Queue::expire`] then answers that write.
     pub(super) fn abandon_stuck(&self) -> Option<(ThreadId, u64)> {
         let mut state = self.state.lock();
-        let is_stuck = |item: &&Item| env::now() > item.deadline + STUCK_TIME;
-        let item = state.running.as_ref()?.current().filter(is_stuck)?.clone();
+        let item = state.running.as_ref()?.current()?.clone();
+        if env::now() <= item.deadline + STUCK_TIME && !state.has_lost_caller(&item) {
+            return None;
+        }
         let Running { items, thread, cancel, .. } =
             state.running.take_if(|_| !InjectedBug::KeepStuckWrite.is_active())?;
         cancel.cancel();
@@ -350,6 +359,26 @@ impl Queue {
 }
 
 impl State {
+    /// Whether nobody has waited for the running `item`, or a copy of it, for as long as a sender
+    /// needs to send it again.
+    fn has_lost_caller(&mut self, item: &Item) -> bool {
+        let receipt = &item.write().receipt;
+        let is_copy = |write: &Identified| receipt.id.is_some() && write.receipt.id == receipt.id;
+        // An outbox comes back for its write, and would get the failure as its outcome.
+        let is_wanted = receipt.outbox.is_some()
+            || self.jobs.iter().enumerate().any(|(at, job)| {
+                !job.reply.is_closed() && (at == item.place.job || job.writes.iter().any(is_copy))
+            });
+        if is_wanted {
+            self.unwanted = None;
+            return false;
+        }
+        self.unwanted.take_if(|(place, _)| *place != item.place);
+        let (_, since) = *self.unwanted.get_or_insert((item.place, env::now()));
+        let bytes = item.writes.iter().map(|write| write.bytes).sum();
+        env::since(since) > RESEND_TIME + super::transfer_time(bytes)
+    }
+
     /// The first writes without a result, as many as fit into one commit.
     fn next_batch(&self) -> Vec<Item> {
         let mut items = Vec::with_capacity(self.jobs.len());
