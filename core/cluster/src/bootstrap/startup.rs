@@ -27,6 +27,9 @@ const RESTART_WAIT: Duration = Duration::from_secs(3);
 /// The minimum time that a single node gets to elect itself.
 const GRACE: Duration = Duration::from_secs(2);
 
+/// The minimum time for the first entries of a new database. Only a disk that hangs needs more.
+const CREATION_TIME: Duration = Duration::from_secs(300);
+
 /// The timeout of one background attempt to publish the address.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -279,8 +282,22 @@ impl Bootstrap {
     }
 
     /// Waits until this node leads and has applied everything that its log held, unless that takes
-    /// longer than `deadline`.
+    /// longer than `deadline`. A new database waits for nobody else, so it may take longer.
     async fn wait_ready(&self, deadline: Instant) -> Result<()> {
+        let system = self.consensus.system_database();
+        if !system.applied().has_feature_version() {
+            let mut health = system.health().watch();
+            tokio::select! {
+                biased;
+                ready = self.lead_and_catch_up(deadline.max(env::now() + CREATION_TIME)) => {
+                    if !ready.as_ref().is_err_and(Error::retryable) {
+                        return ready;
+                    }
+                }
+                // More time does not help a node that lacks disk space.
+                true = async { health.wait_for(|now| now.is_paused()).await.is_ok() } => {}
+            }
+        }
         let or_while_replaying = |ready: Result<()>| match ready {
             // This is the only voter, so the whole log will be committed.
             Err(e)
