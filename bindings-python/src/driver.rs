@@ -35,6 +35,13 @@ pub(crate) fn register_vfs(py: Python<'_>, library: PathBuf) -> PyResult<bool> {
     quorumlite::pages::register_in(&library).map_err(|e| to_py(py, e))
 }
 
+/// Makes Ctrl-C end the calling thread's waits for a node, until SIGINT gets another handler.
+#[pyfunction]
+pub(crate) fn watch_ctrl_c() {
+    #[cfg(unix)]
+    crate::ctrl_c::watch();
+}
+
 /// Starts to close the shared nodes that no connection uses.
 #[pyfunction]
 pub(crate) fn close_lingering(py: Python<'_>) -> PyResult<Operation> {

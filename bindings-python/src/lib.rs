@@ -8,6 +8,8 @@ mod arrow;
 mod backup;
 mod calls;
 mod convert;
+#[cfg(unix)]
+mod ctrl_c;
 mod databases;
 mod delivery;
 mod directory;
@@ -51,7 +53,7 @@ mod _quorumlite {
         backup::{NativeBackup, NativeUpload},
         databases::open_database,
         directory::{check, cluster_urls, recover_lost_quorum, sign_out_directory},
-        driver::{close_lingering, driver_file, parse_url, register_vfs},
+        driver::{close_lingering, driver_file, parse_url, register_vfs, watch_ctrl_c},
         exit::shutdown,
         feed::{NativeFeed, create_feed, open_feed},
         locks::{NativeLock, next_lock_holder, take_lock},

@@ -2,6 +2,7 @@
 
 import asyncio
 import sqlite3
+import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, suppress
@@ -113,3 +114,25 @@ def test_a_timeout_ends_a_native_transaction(survivor: Path, consistency: str) -
 
     with pytest.raises(asyncio.TimeoutError):
         asyncio.run(asyncio.wait_for(use(), 1))
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="it needs SIGINT")
+def test_ctrl_c_ends_a_read(survivor: Path, run_python: RunPython) -> None:
+    script = """
+        import os, signal, sys, threading
+        from quorumlite import dbapi2
+
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # it may be ignored
+        connection = dbapi2.connect(sys.argv[1], node_timeout=3600)
+        timer = threading.Timer(1, os.kill, [os.getpid(), signal.SIGINT])
+        try:
+            try:
+                timer.start()
+                connection.execute("SELECT * FROM t")
+            finally:
+                timer.join()
+        except KeyboardInterrupt:
+            print("interrupted")
+    """
+    done = run_python(script, survivor)
+    assert (done.returncode, done.stdout) == (0, "interrupted\n"), done.stderr

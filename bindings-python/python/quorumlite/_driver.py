@@ -2,7 +2,9 @@
 
 import _sqlite3
 import os
+import signal
 import sqlite3
+import threading
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
@@ -72,6 +74,12 @@ def connect(
         raise OperationalError(str(error), kind=error.kind, code=error.code) from None
     if not _has_vfs:
         _load_vfs()
+    # The program's own handler may want the statement to continue.
+    if (
+        threading.current_thread() is threading.main_thread()
+        and signal.getsignal(signal.SIGINT) is signal.default_int_handler
+    ):
+        _quorumlite.watch_ctrl_c()
     target = f"{Path(path).as_uri()}?{query}" if query else path
     connection: sqlite3.Connection = sqlite3.connect(target, **arguments)
     # Any other VFS ignores the PRAGMA, and would write without replication.

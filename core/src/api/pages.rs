@@ -15,7 +15,7 @@ pub use quorumlite_pages::store::{FILES_TARGET, copies_folder, original_path};
 pub use quorumlite_pages::{FOLDER, MAIN, Paths, Places, markers, names, resolve};
 pub use quorumlite_vfs::{
     DENIALS_VARIABLE, Mount, NAME as VFS_NAME, Options, SQLITE_IOERR_COMMIT_UNKNOWN, Supervision,
-    register_bundled, register_in,
+    interrupt_on_signals, register_bundled, register_in,
 };
 
 /// How long another process may take to save its places.

@@ -10,7 +10,7 @@ use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Reply, Request};
 
-use crate::interrupt::{Interruption, interrupted};
+use crate::interrupt::{Interruption, interrupted, signal_count};
 use crate::link::Link;
 
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -83,9 +83,12 @@ impl Client {
         let effect = effect_of(&call);
         let interruption = interruption.zip(grace_time(&call).map(|grace| env::now() + grace));
         let has_stopped = Cell::new(false);
+        let signals = signal_count();
+        let is_signalled = || effect == Effect::None && signal_count() != signals;
         let should_stop = || {
             let due = interruption.filter(|(_, earliest)| env::now() >= *earliest);
-            has_stopped.set(due.is_some_and(|(is_interrupted, _)| is_interrupted()));
+            has_stopped
+                .set(due.is_some_and(|(is_interrupted, _)| is_interrupted() || is_signalled()));
             has_stopped.get()
         };
         let reply = self.send(call, timeout, &should_stop)?.receive(&should_stop);

@@ -8,6 +8,7 @@
 use std::cell::OnceCell;
 use std::ffi::c_int;
 use std::ptr::null_mut;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use quorumlite_base::error::{Effect, Error, ErrorCode};
@@ -18,6 +19,20 @@ use crate::api::Api;
 /// Returns whether a connection must stop waiting for its node. It is called about ten times a
 /// second, on the waiting thread.
 pub type Interruption = Box<dyn Fn() -> bool>;
+
+static COUNT_SIGNALS: OnceLock<fn() -> usize> = OnceLock::new();
+
+/// For a language that handles Ctrl-C only once SQLite has returned. A wait that can have no effect
+/// ends when the result of `count` changes on its thread. Only the first call counts.
+#[doc(hidden)]
+pub fn interrupt_on_signals(count: fn() -> usize) {
+    _ = COUNT_SIGNALS.set(count);
+}
+
+/// See [`interrupt_on_signals`].
+pub(crate) fn signal_count() -> usize {
+    COUNT_SIGNALS.get().map_or(0, |count| count())
+}
 
 /// The error of a wait that was interrupted, and whose request may have had `effect`.
 pub(crate) fn interrupted(effect: Effect) -> Error {

@@ -60,7 +60,7 @@ pub use denials::DENIALS_VARIABLE;
 pub use errors::{SQLITE_IOERR_COMMIT_UNKNOWN, capture_error};
 pub use extension::{register_at_start, register_bundled, register_in};
 pub use folders::ReplicatedFolders;
-pub use interrupt::Interruption;
+pub use interrupt::{Interruption, interrupt_on_signals};
 pub use link::{Connector, Link};
 pub use mount::{DIRECTORY_VARIABLE, Mount, Options};
 pub use native::Native;
