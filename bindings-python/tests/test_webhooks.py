@@ -1,6 +1,7 @@
 """Webhooks, verified by the `standardwebhooks` package while processes are killed."""
 
 import json
+import socket
 import sqlite3
 import subprocess
 import sys
@@ -111,3 +112,18 @@ def test_every_change_arrives_in_order_through_kills(
     commits = [commit for body in bodies.values() for commit in json.loads(body)["payload"]]
     ids = [event["after"]["id"] for commit in commits for event in commit["events"]]
     assert ids == list(range(1, CHANGES + 1))
+
+
+def test_a_receiver_on_loopback_bypasses_the_proxy(
+    tmp_path: Path, free_port: Callable[[], int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HTTP_PROXY", f"http://127.0.0.1:{free_port()}")
+    monkeypatch.setenv("NO_PROXY", "")
+    with socket.create_server(("127.0.0.1", 0)) as receiver, quorumlite.open(tmp_path) as node:
+        node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY)")
+        url = f"http://127.0.0.1:{receiver.getsockname()[1]}/changes"
+        node.create_feed("shop", webhook=quorumlite.Webhook(url))
+        node.execute("INSERT INTO t VALUES (1)")
+        receiver.settimeout(HANG)
+        with receiver.accept()[0] as connection, connection.makefile("rb") as request:
+            assert request.readline() == b"POST /changes HTTP/1.1\r\n"
