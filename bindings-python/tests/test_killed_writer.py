@@ -43,4 +43,5 @@ def test_an_endless_write_ends_when_its_process_is_killed(
             until(is_locked)
         finally:
             script.kill()
-    assert [tuple(row) for row in leader.execute("UPDATE t SET v = v + 1 RETURNING v")] == [(2,)]
+    leader.execute("UPDATE t SET v = v + 1")
+    assert leader.query_value("SELECT v FROM t") == 2
