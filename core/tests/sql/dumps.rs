@@ -340,6 +340,9 @@ fn random_script(random: &mut fastrand::Rng) -> String {
     if random.bool() {
         script = script.replace('\n', "\r\n");
     }
+    if random.u8(..4) > 0 {
+        return script;
+    }
     // The first read, of 256 KiB, ends somewhere in the statements.
     format!("/*{}*/{script}", " ".repeat((256 << 10) - random.usize(4..script.len())))
 }

@@ -27,6 +27,8 @@ pub struct Statements<R> {
     has_begun: bool,
     /// A statement has been found.
     has_sql: bool,
+    /// Whether the lines around that offset end in CR LF, once that is known.
+    is_crlf: Option<bool>,
     iterdump: Iterdump,
 }
 
@@ -52,6 +54,7 @@ impl<R: Read> Statements<R> {
             ended: false,
             has_begun: false,
             has_sql: false,
+            is_crlf: None,
             iterdump: Iterdump::default(),
         }
     }
@@ -81,9 +84,14 @@ impl<R: Read> Statements<R> {
             }
             self.has_sql = true;
             let mut sql = first.trim_end().to_string();
+            self.is_crlf = uses_crlf(&rest[..end]).or(self.is_crlf);
             if has_crlf {
                 let after = &rest[end..rest.len() - after_blanks(&rest[end..]).len()];
-                if [after, first, &rest[..begin]].into_iter().find_map(uses_crlf) == Some(true) {
+                // Other statements may follow on the same line.
+                let known = uses_crlf(after).or(self.is_crlf);
+                let is_crlf = known.or_else(|| uses_crlf(&rest[end..])).unwrap_or(false);
+                self.is_crlf = Some(is_crlf);
+                if is_crlf {
                     sql = sql.replace("\r\n", "\n");
                 }
             }
