@@ -102,12 +102,19 @@ async fn streaming_a_feed_writes_nothing() {
 async fn a_full_feed_fails_writes_unless_it_is_lossy() {
     let server = Server::start().await;
     execute(&server, "CREATE TABLE t(a)").await;
-    for (path, lossy, status) in [("/api/feeds/a", true, 200), ("/api/feeds/b", false, 503)] {
-        let options = json!({ "max_bytes": 1, "lossy": lossy });
+    let insert = async |length: usize| {
+        server.post("/db/execute", json!([["INSERT INTO t VALUES (?)", "x".repeat(length)]])).await
+    };
+    for (path, options) in [
+        ("/api/feeds/a", json!({ "max_bytes": 1, "lossy": true })),
+        ("/api/feeds/b", json!({ "max_bytes": 1000 })),
+    ] {
         assert_eq!(server.request("PUT", path).json(options).send().await.status, 200);
-        let reply = server.post("/db/execute", json!(["INSERT INTO t VALUES (1)"])).await;
-        assert_eq!(reply.status, status, "{reply:?}");
+        assert_eq!(insert(600).await.json()["results"][0]["rows_affected"], 1);
     }
+    assert_eq!(insert(600).await.status, 503);
+    // This one can never fit, so clients must not send it again.
+    assert_eq!(insert(2000).await.json()["results"][0]["code"], "BUSY_FEED_FULL");
     server.close().await;
 }
 
