@@ -71,6 +71,7 @@ BODIES: dict[str, Callable[[], str]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", BODIES)
 def test_a_body_of_countless_parts_is_refused_with_little_memory(tmp_path: Path, kind: str) -> None:
     with serve(tmp_path) as (child, address):
@@ -81,6 +82,7 @@ def test_a_body_of_countless_parts_is_refused_with_little_memory(tmp_path: Path,
         assert peak_mib(child.pid) - before < 150
 
 
+@pytest.mark.slow
 def test_many_values_are_accepted_if_they_have_parameters(tmp_path: Path) -> None:
     insert = "INSERT INTO t VALUES " + ",".join(["(?)"] * 1000) + ";"
     elements = [[insert * 40, *range(40_000)], *[[insert, *range(1000)]] * 260]
