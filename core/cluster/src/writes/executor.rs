@@ -205,7 +205,11 @@ impl Executor {
         deadline: Instant,
     ) -> Result<Answer> {
         let has_time = if env::now() < deadline { Ok(()) } else { Err(timed_out()) };
-        if let Err(error) = has_time.and(self.limits.admit(database, &writes, deadline).await) {
+        // A copy must not wait for what its original holds, or that would seem to have no caller.
+        let is_copy = self.queues.lock().get(database).is_some_and(|q| q.runs_one_of(&writes));
+        let admitted =
+            if is_copy { Ok(()) } else { self.limits.admit(database, &writes, deadline).await };
+        if let Err(error) = has_time.and(admitted) {
             return Ok(Answer { failure: Some(error), ..Answer::default() });
         }
         let admission = self.databases.reads.pool.admit_single_writes(database, deadline);
@@ -214,6 +218,7 @@ impl Executor {
             Err(error) => return Ok(Answer { failure: Some(error), ..Answer::default() }),
         };
         let units = writes.iter().map(|write| write.bytes / UNIT + 1).sum::<usize>().min(CAPACITY);
+        let units = if is_copy { 0 } else { units };
         let capacity = self.capacity.get(database, || Semaphore::new(CAPACITY));
         let permit = capacity.acquire_many_owned(units as u32).await;
         let permit = permit.map_err(|_| Error::closed())?;

@@ -203,13 +203,15 @@ impl Queue {
         self.state.lock().jobs.iter().map(|job| job.writes.len() - job.answer.results.len()).sum()
     }
 
+    /// Whether one of `writes` is a copy of the running write.
+    pub(super) fn runs_one_of(&self, writes: &[Identified]) -> bool {
+        self.state.lock().runs_one_of(writes)
+    }
+
     /// Returns whether the caller must start to watch the queue.
     pub(super) fn push(&self, mut job: Job) -> bool {
         let mut state = self.state.lock();
-        let running = state.running.as_ref().and_then(Running::current);
-        job.answer.is_copy = running
-            .and_then(|item| item.write().receipt.id)
-            .is_some_and(|id| job.writes.iter().any(|write| write.receipt.id == Some(id)));
+        job.answer.is_copy = state.runs_one_of(&job.writes);
         state.jobs.push_back(job);
         let is_due = state.jobs.len() == state.wanted;
         let is_unwatched = state.watch == Watch::Unwatched;
@@ -359,6 +361,12 @@ impl Queue {
 }
 
 impl State {
+    fn runs_one_of(&self, writes: &[Identified]) -> bool {
+        let running = self.running.as_ref().and_then(Running::current);
+        let id = running.and_then(|item| item.write().receipt.id);
+        id.is_some() && writes.iter().any(|write| write.receipt.id == id)
+    }
+
     /// Whether nobody has waited for the running `item`, or a copy of it, for as long as a sender
     /// needs to send it again.
     fn has_lost_caller(&mut self, item: &Item) -> bool {
