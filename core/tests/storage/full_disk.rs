@@ -283,13 +283,30 @@ async fn a_follower_reads_what_it_has_while_a_commit_does_not_fit_also_after_a_r
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vacuum_that_does_not_fit_in_the_wals_of_a_majority_fails_alone() {
     let dir = tempfile::tempdir().unwrap();
-    let Some((_disks, _, nodes)) = cluster(dir.path(), &[200, 24, 24]).await else { return };
-    let rows = fill(&nodes[0]).await;
-    // The later pages move, but they are so alike that this is small in the log.
-    nodes[0].execute("DELETE FROM t WHERE id = 1", ()).await.unwrap();
+    let Some((_disks, _, nodes)) = cluster(dir.path(), &[200, 64, 64]).await else { return };
+    // VACUUM moves all these pages, and they compress well in the log.
+    let sql = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 80) \
+               INSERT INTO t(x) SELECT replace(hex(zeroblob(14000)), '00', 'abcdefg') FROM n";
+    nodes[0].execute_batch([sql, "CREATE TABLE small AS SELECT 1"]).await.unwrap();
+    equal_content(&nodes.iter().collect::<Vec<_>>()).await;
+    let free_3_mib =
+        |filler: &fs::File| filler.set_len(filler.metadata().unwrap().len() - (3 << 20)).unwrap();
+    let fillers = ["1/filler", "2/filler"].map(|name| {
+        let mut filler = fs::File::create(dir.path().join(name)).unwrap();
+        std::io::copy(&mut std::io::repeat(1), &mut filler).unwrap_err();
+        free_3_mib(&filler);
+        filler
+    });
+    eventually("the leader knows of the shortage", || async {
+        nodes[0].members().await.unwrap();
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        nodes[0].execute("INSERT INTO t(x) VALUES (zeroblob(5000))", ()).await.err()
+    })
+    .await;
+    fillers.iter().for_each(free_3_mib);
+
     assert_full(&nodes[0].execute("VACUUM", ()).await.unwrap_err());
-    nodes[1].execute("DELETE FROM t WHERE id = 2", ()).await.unwrap();
-    assert_rows(&nodes[2], rows - 2).await;
+    assert_eq!(nodes[1].execute("DELETE FROM small", ()).await.unwrap().rows_affected, 1);
     close(&nodes).await;
 }
 
