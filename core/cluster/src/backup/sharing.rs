@@ -42,8 +42,10 @@ impl Voters {
             let group = match &probe {
                 _ if url == Some(None) => continue,
                 Some(probe) if archive.has(probe).await? => &mut voters.here,
-                _ if url.is_some() && url != own_url => &mut voters.elsewhere,
-                Some(probe) if still_has(backups, &member, probe).await => &mut voters.hidden,
+                Some(probe) if still_has(backups, &member, probe).await => {
+                    let has_other_url = url.is_some() && url != own_url;
+                    if has_other_url { &mut voters.elsewhere } else { &mut voters.hidden }
+                }
                 _ => &mut voters.unknown,
             };
             group.push(member.node_id);
