@@ -47,9 +47,12 @@ impl Keys {
         if bare.len() < MIN_KEY_BYTES { key } else { bare }
     }
 
-    /// Whether `key` is the option `key`, in any form.
+    /// Whether the option `key`, given in any form, opens what `key` has encrypted.
     pub fn is_newest(&self, key: Option<&str>) -> bool {
-        key.map(Keys::bare) == self.newest().map(Keys::bare)
+        match (key, self.newest()) {
+            (Some(key), Some(newest)) => forms(newest).iter().any(|form| form == key),
+            (key, newest) => key == newest,
+        }
     }
 
     /// The option `key`, [bare](Keys::bare).
@@ -70,6 +73,7 @@ fn forms(key: &str) -> Vec<String> {
     let lines = [
         bare.to_owned(),
         key.trim_end_matches(['\r', '\n']).to_owned(),
+        format!("{bare} "),
         format!("{BYTE_ORDER_MARK}{bare}"),
         format!("\"{bare}\""),
         format!("'{bare}'"),
@@ -110,6 +114,7 @@ mod tests {
             "a key of sixteen bytes",
             "a key of sixteen bytes\n",
             "a key of sixteen bytes\r\n",
+            "a key of sixteen bytes \n",
             "\u{feff}a key of sixteen bytes\r",
             "\"a key of sixteen bytes\"",
         ];
@@ -133,6 +138,15 @@ mod tests {
             assert!(open("a key of sixteen bytes!\n").is_err());
             assert_eq!(Keys::new(Some(written), &[]).unwrap().newest(), Some(forms[0]));
         }
+    }
+
+    #[test]
+    fn a_form_that_the_bare_key_does_not_open_counts_as_an_old_key() {
+        let unusual = "\t a key of sixteen bytes";
+        let keys = Keys::new(Some(unusual), &[]).unwrap();
+        assert!(keys.all().any(|key| key == Some(unusual)));
+        assert!(!keys.is_newest(Some(unusual)));
+        assert!(keys.is_newest(Some("a key of sixteen bytes\n")));
     }
 
     #[test]
