@@ -148,12 +148,7 @@ impl Sections {
                 Some(Section::Unclear)
             }
             ["down", ..] if self.has_up_marker || is_label("down") => Some(Section::Unclear),
-            // It could end a down section that comes first.
-            ["up", ..]
-                if self.current == Section::Down && is_label("up") && !self.has_up_marker =>
-            {
-                Some(Section::Up)
-            }
+            ["up", ..] if is_label("up") && !self.has_up_marker => Some(Section::Up),
             _ => None,
         }
     }
