@@ -78,8 +78,9 @@ export interface NodeOptions {
    */
   role?: Role | undefined;
   /**
-   * The default timeout of every call. It also limits opening, unless `startTimeoutMs` applies.
-   * The default is 10 seconds and the maximum is one day. Given in milliseconds.
+   * The default timeout of every call. It also limits opening, unless `startTimeoutMs` applies
+   * or a standalone database is created. The default is 10 seconds and the maximum is one day.
+   * Given in milliseconds.
    */
   timeoutMs?: number | undefined;
   /**

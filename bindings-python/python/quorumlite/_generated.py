@@ -69,7 +69,8 @@ class Options(TypedDict, total=False):
     with ``join`` and without ``listen`` is a dial-out replica, which accepts no connections."""
     timeout: float | None
     """The default timeout of every call. It also limits opening, unless ``start_timeout``
-    applies. The default is 10 seconds and the maximum is one day. Given in seconds."""
+    applies or a standalone database is created. The default is 10 seconds and the maximum is
+    one day. Given in seconds."""
     consistency: Consistency | None
     """The consistency level of reads that do not specify one. The default is ``acknowledged``,
     which needs a majority of the cluster, or ``session`` on a dial-out replica."""
@@ -242,8 +243,8 @@ _ARGUMENTS = """
             learner with ``join`` and without ``listen`` is a dial-out replica, which accepts no
             connections.
         timeout: The default timeout of every call. It also limits opening, unless
-            ``start_timeout`` applies. The default is 10 seconds and the maximum is one day.
-            Given in seconds.
+            ``start_timeout`` applies or a standalone database is created. The default is 10
+            seconds and the maximum is one day. Given in seconds.
         consistency: The consistency level of reads that do not specify one. The default is
             ``acknowledged``, which needs a majority of the cluster, or ``session`` on a
             dial-out replica.

@@ -176,8 +176,9 @@ public struct Config: Sendable, Hashable {
     /// Whether the node is a voter, or a learner that keeps a replica without voting. A learner
     /// with `join` and without `listen` is a dial-out replica, which accepts no connections.
     public var role: Role
-    /// The default timeout of every call. It also limits opening, unless `startTimeout`
-    /// applies. The default is 10 seconds and the maximum is one day. Given in seconds.
+    /// The default timeout of every call. It also limits opening, unless `startTimeout` applies
+    /// or a standalone database is created. The default is 10 seconds and the maximum is one
+    /// day. Given in seconds.
     public var timeout: TimeInterval?
     /// The consistency level of reads that do not specify one. The default is `acknowledged`,
     /// which needs a majority of the cluster, or `session` on a dial-out replica.

@@ -203,8 +203,8 @@ impl Config {
         self
     }
 
-    /// The default timeout of every call. It also limits opening, unless `start_timeout` applies.
-    /// The default is 10 seconds and the maximum is one day.
+    /// The default timeout of every call. It also limits opening, unless `start_timeout` applies or
+    /// a standalone database is created. The default is 10 seconds and the maximum is one day.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self.has_timeout = true;

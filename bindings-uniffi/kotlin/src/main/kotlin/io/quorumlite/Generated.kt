@@ -144,8 +144,9 @@ public data class Config(
      */
     val role: Role = Role.VOTER,
     /**
-     * The default timeout of every call. It also limits opening, unless `startTimeout` applies.
-     * The default is 10 seconds and the maximum is one day.
+     * The default timeout of every call. It also limits opening, unless `startTimeout` applies
+     * or a standalone database is created. The default is 10 seconds and the maximum is one
+     * day.
      */
     val timeout: Duration? = null,
     /**

@@ -89,8 +89,9 @@ public class ConfigBuilder(dir: String) {
         apply { config = config.copy(role = value) }
 
     /**
-     * The default timeout of every call. It also limits opening, unless `startTimeout` applies.
-     * The default is 10 seconds and the maximum is one day.
+     * The default timeout of every call. It also limits opening, unless `startTimeout` applies
+     * or a standalone database is created. The default is 10 seconds and the maximum is one
+     * day.
      */
     public fun timeout(value: Duration): ConfigBuilder =
         apply { config = config.copy(timeout = value.toKotlinDuration()) }
