@@ -390,6 +390,7 @@ async fn prose_is_no_down_marker_and_an_unclear_comment_is_refused() {
         ("CREATE TABLE a(x);\n\n-- Rollback\nDROP TABLE a;", "line 3: this comment"),
         ("-- Up\nCREATE TABLE a(x);\n-- Undo: drop it\nDROP TABLE a;", "line 3: this comment"),
         ("-- Up: a\nCREATE TABLE a(x);\n-- Rollback: a\nDROP TABLE a;", "line 3: this comment"),
+        ("-- Up\nCREATE TABLE a(x); -- Down\nDROP TABLE a;", "line 2: this comment"),
         ("-- Down\nDROP TABLE a\n-- Up\nCREATE TABLE a(x);", "with a semicolon"),
         ("-- Down\nCREATE TABLE a(x);", "line 1: all statements are in a down section"),
         ("-- Up\rCREATE TABLE a(x);\r", "carriage return"),

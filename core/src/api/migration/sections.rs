@@ -128,8 +128,6 @@ impl Sections {
             return Some(Section::Up);
         } else if TOOL_DOWNS.iter().any(begins_with) {
             return Some(Section::Down);
-        } else if !starts_line {
-            return None;
         }
         let words = comment.split(|c: char| !c.is_alphanumeric());
         let words: Vec<_> = words.filter(|w| !w.is_empty() && !FILLERS.contains(w)).collect();
@@ -139,6 +137,8 @@ impl Sections {
             [":", " (", " - ", " migration"].iter().any(|start| after.starts_with(start))
         };
         match words[..] {
+            ["down"] if !starts_line && self.has_up_marker => Some(Section::Unclear),
+            _ if !starts_line => None,
             ["up" | "ups" | "upgrade" | "forward"] => Some(Section::Up),
             ["down" | "downs"] => Some(Section::Down),
             [word] if is_down(word) && self.has_up_marker => Some(Section::Down),
