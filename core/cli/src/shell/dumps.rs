@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use quorumlite::driver::{appended_table, created_table, dropped_table, has_keyword, setting_of};
+use quorumlite::driver::{appended_table, created_table, dropped_table, setting_of};
 use quorumlite::{ConnectionSetting, ConnectionSettings, Statement};
 
 #[derive(Default)]
@@ -19,8 +19,8 @@ pub struct Dumps {
 }
 
 impl Dumps {
-    /// Takes the next statement. Returns it with foreign keys off if it is a `DROP TABLE IF
-    /// EXISTS`, or adds rows to a table that its transaction has created.
+    /// Takes the next statement. Returns it with foreign keys off if it is a `DROP TABLE`,
+    /// or adds rows to a table that its transaction has created.
     pub fn adapt(&mut self, sql: &str, in_transaction: bool) -> Option<Statement> {
         if let Some((ConnectionSetting::ForeignKeys, is_on)) = setting_of(sql) {
             self.are_keys_requested = is_on;
@@ -34,7 +34,7 @@ impl Dumps {
             return None;
         }
         let is_new = |table: String| self.created.contains(&table.to_ascii_lowercase());
-        let is_dumped = dropped_table(sql).is_some() && has_keyword(sql, "EXISTS")
+        let is_dumped = dropped_table(sql).is_some()
             || !self.created.is_empty() && appended_table(sql).is_some_and(is_new);
         let settings = ConnectionSettings::default().with(ConnectionSetting::ForeignKeys, false);
         is_dumped.then(|| Statement::from(sql).with_settings(settings))

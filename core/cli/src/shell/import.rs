@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
 
-use quorumlite::{Params, Value};
+use quorumlite::{Error, Params, Value};
 
 use super::Shell;
 use super::format::identifier;
@@ -88,6 +88,7 @@ impl Shell {
         let insert = format!("INSERT INTO {} VALUES({marks})", identifier(table));
         loop {
             let mut batch = Vec::new();
+            let mut lines = Vec::new();
             let mut bytes = 0;
             while batch.len() < ROWS
                 && bytes < BYTES
@@ -96,14 +97,17 @@ impl Shell {
                 if let Some(skipped) = skipped.take_if(|_| !row.is_empty_line()) {
                     layout.check_skipped(&skipped, &row).map_err(refused)?;
                 }
+                let line = row.line;
                 let Some(row) = layout.fit(row).map_err(refused)? else { continue };
+                lines.push(line);
                 bytes += columns * size_of::<Value>() + row.iter().map(String::len).sum::<usize>();
                 batch.push(values(row, columns));
             }
             if batch.is_empty() {
                 break;
             }
-            self.wait(self.session.execute_many(&*insert, batch))?;
+            let inserted = self.session.execute_many(&*insert, batch);
+            self.wait(async { inserted.await.map_err(|error| at_line(error, name, &lines)) })?;
         }
         if let Some((line, count)) = layout.short {
             print_error(format_args!(
@@ -155,6 +159,15 @@ fn create(table: &str, header: &[String]) -> String {
 fn values(row: Vec<String>, columns: usize) -> Params {
     let mut row = row.into_iter();
     Params::Positional((0..columns).map(|_| row.next().into()).collect())
+}
+
+/// Names the line of the row that has failed, among those that begin in `lines`.
+fn at_line(error: Error, name: &str, lines: &[u64]) -> Error {
+    let position = error.statement().or((lines.len() == 1).then_some(1));
+    match position.and_then(|position| lines.get(position - 1)) {
+        Some(line) => error.context(format_args!("{name}, line {line}")),
+        None => error,
+    }
 }
 
 fn unreadable(name: &str, error: impl Display) -> Failure {

@@ -69,6 +69,14 @@ fn an_ambiguous_file_is_refused_with_its_line_and_changes_nothing() {
 }
 
 #[test]
+fn a_row_that_the_table_refuses_is_named_by_its_line() {
+    let script = format!("CREATE TABLE t(a INTEGER PRIMARY KEY, b);\n{IMPORT}");
+    let (status, _, err) = import(b"1,\"a\nb\"\n,\n", &script);
+    assert_eq!(status, Some(1));
+    assert!(err.contains("in.csv, line 3") && err.contains("mismatch"), "{err}");
+}
+
+#[test]
 fn one_column_may_contain_other_separators() {
     let script = format!("{IMPORT}\n.import in.csv t\nSELECT \"a;b\" FROM t;");
     let (status, out, err) = import(b"\"a;b\"\nc;d\n", &script);

@@ -260,6 +260,7 @@ fn dumps_of_other_tools_load_as_in_sqlite3() {
         COMMIT;\r
         BEGIN TRANSACTION; DROP TABLE IF EXISTS \"shelf\";
         CREATE TABLE shelf(id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (7); COMMIT;
+        DROP TABLE shelf; CREATE TABLE shelf(id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (7);
         SELECT count(*) FROM book; DELETE FROM shelf; SELECT count(*) FROM book;";
     assert_eq!(shown("shell", script), "1\n0\n");
 }

@@ -14,8 +14,7 @@ pub use quorumlite_archive::encrypted_file::has_header as has_backup_header;
 pub use quorumlite_cluster::backup::file::AutoDecompress;
 pub use quorumlite_sqlite::{
     Pragma, Verb, appended_table, check_not_utf16, created_table, dropped_table, first_keyword,
-    first_statement, has_keyword, is_one_of, offset_in, reads_counters, setting_of, tokens,
-    unquote,
+    first_statement, is_one_of, offset_in, reads_counters, setting_of, tokens, unquote,
 };
 pub use url::{apply_url, connection_defaults, connection_options, parse_url};
 pub use url_value::UrlValue;
