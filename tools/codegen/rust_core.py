@@ -88,7 +88,7 @@ def flag_value(option: Field) -> str:
 def cli():
     options = [each for each in OPTIONS if each.name not in OWN_FLAGS and each.kind != "struct"]
     yield "use std::path::PathBuf;\nuse std::time::Duration;\n\nuse crate::duration::seconds;"
-    yield "use crate::environment::item;\nuse crate::size::bytes;"
+    yield "use crate::list::item;\nuse crate::size::bytes;"
     yield "\n#[derive(Debug, Default, PartialEq, clap::Args)] pub struct Flags {"
     for option in options:
         yield from flag(option)

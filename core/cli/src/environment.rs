@@ -1,6 +1,5 @@
 //! Arguments from environment variables, for containers.
 
-use std::convert::Infallible;
 use std::env;
 use std::path::PathBuf;
 
@@ -10,6 +9,7 @@ use quorumlite::Error;
 
 use crate::args::ServeArgs;
 use crate::failure::Failure;
+use crate::list::item;
 
 /// The variables that are no argument of `serve`.
 const OTHERS: [&str; 9] = [
@@ -67,11 +67,6 @@ fn flaw(value: &str) -> Option<&'static str> {
     } else {
         return None;
     })
-}
-
-/// Parses an item of a list, whose commas may have blanks around them.
-pub fn item<T: for<'a> From<&'a str>>(text: &str) -> Result<T, Infallible> {
-    Ok(text.trim().into())
 }
 
 /// Makes `QUORUMLITE_NAME` the fallback for the argument `name`. An empty variable is ignored.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::duration::seconds;
-use crate::environment::item;
+use crate::list::item;
 use crate::size::bytes;
 
 #[derive(Debug, Default, PartialEq, clap::Args)]

@@ -24,6 +24,7 @@ mod files;
 mod generated;
 mod health;
 mod hooks;
+mod list;
 mod maintenance;
 mod manual;
 mod membership;
