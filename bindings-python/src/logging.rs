@@ -3,6 +3,7 @@
 //! Only the core's logging thread takes the GIL, under the rules in `calls.rs`. Threads that log
 //! never wait for it.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use pyo3::prelude::*;
@@ -34,18 +35,24 @@ pub(crate) fn start_default(py: Python<'_>, call: &CallGuard) -> PyResult<()> {
 /// Logs what the logging thread has left, on the thread that runs interpreter exit.
 pub(crate) fn finish(py: Python<'_>) {
     let deadline = Instant::now() + EXIT_TIMEOUT;
-    for record in host::take_log_records().into_iter().take_while(|_| Instant::now() < deadline) {
+    let queued = host::take_log_records();
+    let undelivered = std::mem::take(&mut *undelivered());
+    for record in undelivered.into_iter().chain(queued).take_while(|_| Instant::now() < deadline) {
         forward(py, vec![record]);
     }
 }
 
 fn sink(process: &'static Process) -> impl FnMut(Vec<LogRecord>) + Send {
-    move |records| {
-        // Drop the records once the interpreter is exiting.
-        if let Ok(_call) = CallGuard::begin(process) {
-            process.calls.with_gil(|py| forward(py, records));
-        }
+    move |records| match CallGuard::begin(process) {
+        Ok(_call) => process.calls.with_gil(|py| forward(py, records)),
+        Err(_) => undelivered().extend(records),
     }
+}
+
+/// The records that the logging thread has taken after the interpreter had begun to exit.
+fn undelivered() -> MutexGuard<'static, Vec<LogRecord>> {
+    static RECORDS: Mutex<Vec<LogRecord>> = Mutex::new(Vec::new());
+    RECORDS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn forward(py: Python<'_>, records: Vec<LogRecord>) {
