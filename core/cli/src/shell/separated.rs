@@ -87,7 +87,8 @@ impl<R: BufRead> Separated<R> {
 
     /// Reads a value of at most `room` bytes.
     fn field(&mut self, room: usize) -> io::Result<Field> {
-        let (mut value, mut raw) = (Vec::new(), Vec::new());
+        let mut value = Vec::new();
+        let mut raw = Vec::new();
         let mut output = [0; 256];
         loop {
             let input = self.source.fill_buf()?;

@@ -339,7 +339,8 @@ async fn error_v2_has_the_codes_of_sqlite_on_every_path() {
     }
     // This error is not SQLite's, and the one at the top has only one form.
     let refused = servers[0].post("/db/execute?errors=v2", json!(["PRAGMA wal_checkpoint"])).await;
-    let (message, code) = ("disallowed pragma", "FORBIDDEN_PRAGMA");
+    let message = "disallowed pragma";
+    let code = "FORBIDDEN_PRAGMA";
     let result = json!({"error_v2": {"message": message}, "code": code});
     assert_eq!(refused.json(), json!({"results": [result], "error": message, "code": code}));
     for server in servers {

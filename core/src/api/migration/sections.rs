@@ -68,7 +68,8 @@ impl Sections {
                 self.has_up_marker |= section == Section::Up;
                 // Nothing in a down section runs, whatever its comments mean.
                 if section == Section::Up || self.current != Section::Down {
-                    (self.current, self.since) = (section, line);
+                    self.current = section;
+                    self.since = line;
                 }
             }
             line += comment.matches('\n').count();
