@@ -44,7 +44,7 @@ impl Shell {
             Separated::new(BufReader::new(file), delimiter).map_err(|e| unreadable(name, e))?;
         let columns = self.columns(table)?;
         self.wait(self.session.execute("SAVEPOINT import", ()))?;
-        let imported = self.insert_rows(name, rows, delimiter.into(), skip, table, columns);
+        let imported = self.insert_rows(name, rows, skip, table, columns);
         let imported =
             imported.and_then(|()| self.wait(self.session.execute("RELEASE import", ())));
         if imported.is_err() {
@@ -61,12 +61,21 @@ impl Shell {
         &self,
         name: &str,
         mut rows: Separated<BufReader<File>>,
-        separator: char,
         skip: usize,
         table: &str,
         columns: usize,
     ) -> Result<(), Failure> {
         let refused = |cause: String| unreadable(name, cause);
+        let separator = char::from(rows.separator);
+        // Excel hides that line, so its users may not count it.
+        if rows.has_declaration && skip == 1 && columns > 0 {
+            return Err(unreadable(
+                name,
+                "line 1 only names the separator: use --skip 2 to leave out a header too, or no \
+                 --skip if there is none",
+            ));
+        }
+        let skip = skip.max(rows.has_declaration.into());
         let mut next = || rows.next().map_err(|e| unreadable(name, e));
         let mut skipped = None;
         for _ in 0..skip {
@@ -76,7 +85,7 @@ impl Shell {
         let mut layout = Layout::new(separator, columns);
         while layout.columns == 0 {
             let header = next()?.ok_or_else(|| unreadable(name, "no line names the columns"))?;
-            if !header.is_empty_line() {
+            if !header.is_blank_line() {
                 let names;
                 (layout, names) = Layout::from_header(separator, header).map_err(refused)?;
                 self.wait(self.session.execute(create(table, &names), ()))?;
@@ -94,7 +103,7 @@ impl Shell {
                 && bytes < BYTES
                 && let Some(row) = next()?
             {
-                if let Some(skipped) = skipped.take_if(|_| !row.is_empty_line()) {
+                if let Some(skipped) = skipped.take_if(|_| !row.is_blank_line()) {
                     layout.check_skipped(&skipped, &row).map_err(refused)?;
                 }
                 let line = row.line;

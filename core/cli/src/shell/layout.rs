@@ -44,12 +44,12 @@ impl Layout {
         }
     }
 
-    /// The values of `row`, at most one for each column, or `None` if it is only an empty line.
+    /// The values of `row`, at most one for each column, or `None` if it is only a blank line.
     pub fn fit(&mut self, mut row: Row) -> Result<Option<Vec<String>>, String> {
         let count = row.values.len();
         let columns = self.columns;
         // With one column, that is how an empty value is written.
-        if row.is_empty_line() && columns > 1 {
+        if row.is_blank_line() && columns > 1 {
             return Ok(None);
         }
         let width = *self.width.get_or_insert(count);

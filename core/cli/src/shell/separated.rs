@@ -21,8 +21,9 @@ pub struct Row {
 }
 
 impl Row {
-    pub fn is_empty_line(&self) -> bool {
-        !self.has_quotes && self.values == [""]
+    /// Whether it is empty, or has only blanks.
+    pub fn is_blank_line(&self) -> bool {
+        !self.has_quotes && matches!(&self.values[..], [only] if only.trim().is_empty())
     }
 }
 
@@ -39,7 +40,9 @@ struct Field {
 pub struct Separated<R> {
     source: R,
     parser: Reader,
-    separator: u8,
+    pub separator: u8,
+    /// The first row only names the separator, as in `sep=;`.
+    pub has_declaration: bool,
     /// The current line. The parser's own count ignores CR.
     line: u64,
     /// Whether the rows so far have ended with CR alone.
@@ -47,13 +50,16 @@ pub struct Separated<R> {
 }
 
 impl<R: BufRead> Separated<R> {
-    /// Parses `source`, skipping a byte order mark.
+    /// Parses `source`, skipping a byte order mark. A separator that it declares replaces `separator`.
     pub fn new(mut source: R, separator: u8) -> io::Result<Separated<R>> {
         if source.fill_buf()?.starts_with(BOM) {
             source.consume(BOM.len());
         }
+        let declared = declared_separator(source.fill_buf()?);
+        let has_declaration = declared.is_some();
+        let separator = declared.unwrap_or(separator);
         let parser = ReaderBuilder::new().delimiter(separator).build();
-        Ok(Separated { source, parser, separator, line: 1, ends_with_cr: None })
+        Ok(Separated { source, parser, separator, has_declaration, line: 1, ends_with_cr: None })
     }
 
     /// The next row, or `None` at the end.
@@ -115,7 +121,7 @@ impl<R: BufRead> Separated<R> {
         let Some(value) = String::from_utf8(value).ok().filter(|text| !text.contains('\0')) else {
             return Err(invalid(format!(
                 "line {line} is not UTF-8 text: if the file is in UTF-16 or another encoding, save \
-                 it as UTF-8"
+                 it as UTF-8, and remove any NUL characters"
             )));
         };
         if raw.starts_with(b"\"") {
@@ -161,6 +167,16 @@ impl<R: BufRead> Separated<R> {
     fn peek(&mut self) -> io::Result<Option<u8>> {
         Ok(self.source.fill_buf()?.first().copied())
     }
+}
+
+/// The separator that the first line of `text` names for Excel, as in `sep=;`.
+fn declared_separator(text: &[u8]) -> Option<u8> {
+    let line = text.split(|byte| matches!(byte, b'\r' | b'\n')).next()?;
+    let bare = line.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")).unwrap_or(line);
+    let (&separator, name) = bare.split_last()?;
+    let is_usable =
+        matches!(separator, b'\t' | b' ') || separator.is_ascii_punctuation() && separator != b'"';
+    (name.eq_ignore_ascii_case(b"sep=") && is_usable).then_some(separator)
 }
 
 fn invalid(message: String) -> io::Error {

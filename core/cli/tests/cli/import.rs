@@ -33,6 +33,7 @@ fn an_ordinary_file_gives_the_rows_of_a_clean_one() {
         (".separator |", "name|price\nTea|1,50\nMilk|0,99\n"),
         (".separator ;\n.mode list", "name,price\rTea,\"1,50\"\rMilk,\"0,99\"\r"),
         (".separator ' - '", "name,price\r\r\nTea,\"1,50\"\r\r\nMilk,\"0,99\"\r\r\n"),
+        ("", "name,price\n \t\nTea,\"1,50\"\n  \nMilk,\"0,99\"\n "),
         ("", "name,price,\nTea,\"1,50\",\n\nMilk,\"0,99\",\n\n\n"),
     ] {
         for command in [IMPORT, INTO_TABLE] {
@@ -65,6 +66,30 @@ fn an_ambiguous_file_is_refused_with_its_line_and_changes_nothing() {
             assert_eq!((status, &*out), (Some(1), "0\n"), "{cause}, {command}: {err}");
             assert!(err.contains(cause), "{cause}, {command}: {err}");
         }
+    }
+}
+
+#[test]
+fn the_first_line_may_name_the_separator() {
+    let into_table = |skip| format!("CREATE TABLE t(name, price);\n.import {skip} in.csv t");
+    for file in [
+        "sep=;\r\nname;price\r\nTea;1,50\r\n",
+        "\u{feff}\"sep=,\"\nname,price\nTea,\"1,50\"\n",
+        "SEP=\t\nname\tprice\nTea\t1,50",
+    ] {
+        for (command, expected) in [
+            (IMPORT.to_owned(), "Tea|1,50\n"),
+            (".import --csv --skip 1 in.csv t".to_owned(), "Tea|1,50\n"),
+            (into_table("--skip 2"), "Tea|1,50\n"),
+            (into_table(""), "name|price\nTea|1,50\n"),
+        ] {
+            let found = import(file.as_bytes(), &format!("{command}\nSELECT name, price FROM t;"));
+            assert_eq!(found, (Some(0), expected.to_owned(), String::new()), "{file:?}, {command}");
+        }
+        let script = format!("{INTO_TABLE}\nSELECT count(*) FROM t;");
+        let (status, out, err) = import(file.as_bytes(), &script);
+        assert_eq!((status, &*out), (Some(1), "0\n"), "{err}");
+        assert!(err.contains("line 1 only names the separator: use --skip 2"), "{err}");
     }
 }
 
