@@ -367,14 +367,17 @@ impl Shell {
 
     /// Runs one statement, and shows its rows as they come.
     fn statement(&mut self, sql: &str) -> Result<(), Failure> {
-        if let Some(adapted) = self.dumps.adapt(sql, self.session.in_transaction()) {
-            return self.wait(self.session.execute_batch([adapted])).map(drop);
-        }
-        let (first, stream) = match self.wait(self.session.query_stream(&sql.into()))? {
-            None => self
-                .wait(self.session.execute_streaming(sql, ()))
-                .map(|(mut result, stream)| (result.take_rows(), stream))?,
-            stream => (Rows::default(), stream),
+        let adapted = self.dumps.adapt(sql, self.session.in_transaction());
+        let (first, stream) = if let Some(adapted) = adapted {
+            let result = self.wait(self.session.execute_batch([adapted]))?.pop();
+            (result.map(|mut result| result.take_rows()).unwrap_or_default(), None)
+        } else {
+            match self.wait(self.session.query_stream(&sql.into()))? {
+                None => self
+                    .wait(self.session.execute_streaming(sql, ()))
+                    .map(|(mut result, stream)| (result.take_rows(), stream))?,
+                stream => (Rows::default(), stream),
+            }
         };
         let columns = stream.as_ref().map_or(first.columns(), |stream| stream.columns());
         let mut printer = Printer::new(&self.style, sql, columns);

@@ -266,6 +266,23 @@ fn dumps_of_other_tools_load_as_in_sqlite3() {
 }
 
 #[test]
+fn a_dump_that_turns_foreign_keys_off_reloads_a_parent_and_keeps_its_children() {
+    let tables = "CREATE TABLE shelf(id INTEGER PRIMARY KEY); INSERT INTO shelf VALUES (7);
+        CREATE TABLE book(shelf REFERENCES shelf ON DELETE CASCADE); INSERT INTO book VALUES (7);";
+    for (before, after) in [
+        ("PRAGMA foreign_keys=OFF; BEGIN;", "COMMIT; PRAGMA foreign_keys=ON;"),
+        ("BEGIN; PRAGMA foreign_keys=OFF;", "COMMIT;"),
+    ] {
+        let script = format!(
+            "{tables}\n{before}\nDELETE FROM shelf; INSERT INTO shelf VALUES (7);
+            INSERT OR REPLACE INTO shelf VALUES (7) RETURNING id;\n{after}
+            SELECT count(*) FROM book; BEGIN; DELETE FROM shelf; COMMIT; SELECT count(*) FROM book;"
+        );
+        assert_eq!(shown("shell", &script), "7\n1\n0\n", "{before}");
+    }
+}
+
+#[test]
 fn an_unusable_dump_is_an_error_that_names_the_cause() {
     let utf16: Vec<u8> =
         "\u{feff}SELECT 1;\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
