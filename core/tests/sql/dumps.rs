@@ -142,6 +142,23 @@ async fn a_refused_dump_changes_nothing() {
     node.close().await.unwrap();
 }
 
+/// `sqlite3` makes such a dump of a misspelled table.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_dump_replaces_only_an_empty_database() {
+    let node = in_memory().await;
+    let load =
+        async |dump: &'static str| node.load_from(Cursor::new(dump), LoadOptions::default()).await;
+    let empty = "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\nCOMMIT;\n";
+    load(empty).await.unwrap();
+    node.execute("CREATE TABLE kept AS SELECT 5 AS a", ()).await.unwrap();
+    for dump in [empty, "BEGIN; END", "BEGIN; DELETE FROM sqlite_sequence; COMMIT;"] {
+        let error = load(dump).await.unwrap_err();
+        assert_eq!(error.code().as_str(), "CONFIG_LOAD", "{error}");
+        assert!(error.message().contains("would only delete all data"), "{error}");
+        assert_eq!(number(&node, "SELECT a FROM kept").await, 5);
+    }
+}
+
 /// rqlite orders the tables by name.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dump_may_set_a_sequence_before_it_creates_the_table() {

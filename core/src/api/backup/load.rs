@@ -95,10 +95,20 @@ fn replace(
                 .unwrap_or_else(|| unusable(file, error.message()).with_source(error)),
         })
     };
-    let mut copy = with_decrypted(file, keys, folder.path(), &limits.cancel, |file| {
-        with_decompressed(file, folder.path(), &limits.cancel, check)
-    })?;
-    let database = if is_new { None } else { open_if_readable(node, timeout, &limits)? };
+    let (mut copy, is_empty_dump) =
+        with_decrypted(file, keys, folder.path(), &limits.cancel, |file| {
+            with_decompressed(file, folder.path(), &limits.cancel, check)
+        })?;
+    let mut database = if is_new { None } else { open_if_readable(node, timeout, &limits)? };
+    // Other tools dump a misspelled table or file just as they dump an empty database.
+    if is_empty_dump
+        && !is_new
+        && database.as_mut().map_or(Ok(true), |database| has_objects(database, &limits))?
+    {
+        let reason = "the script creates nothing, so it would only delete all data. Check the \
+                      command that made it. To empty the database, drop its tables";
+        return Err(unusable(file, reason));
+    }
     let Some(mut database) = database else {
         let bytes = copy.size(&limits)?;
         drop(copy);
@@ -152,25 +162,34 @@ fn open_if_readable(
     }
 }
 
-/// Makes `copy` from `file`, which is a database or SQL text.
-fn checked_copy(file: &Path, copy: &Path, limits: &Limits) -> Result<Connection> {
+/// Makes `copy` from `file`, which is a database or SQL text. Also returns whether it is text that
+/// creates nothing.
+fn checked_copy(file: &Path, copy: &Path, limits: &Limits) -> Result<(Connection, bool)> {
     // SQLite takes such a file for a database without tables, but it is what a failed backup leaves.
     if files::len(file).map_err(|error| unusable(file, &error.to_string()))? <= 1 {
         return Err(unusable(file, "it is empty"));
     }
-    match Connection::open_foreign(file, limits) {
+    let is_text = match Connection::open_foreign(file, limits) {
         Err(error) if error.code() == ErrorCode::SQLITE_NOTADB => {
             let filled = Connection::open_private(copy)?.run_file(file, limits);
             filled.map_err(|error| error.context("file is not a database, and fails as SQL"))?;
+            true
         }
-        opened => opened?.copy_to(copy, limits, |_, _| {})?,
-    }
+        opened => opened?.copy_to(copy, limits, |_, _| {}).map(|()| false)?,
+    };
     let mut copy = Connection::open_private(copy)?;
     if let Some(problem) = integrity_check(&mut copy, &limits.cancel)? {
         return Err(unusable(file, &format!("it is damaged: {problem}")));
     }
     copy.check_not_old_replica().map_err(|error| unusable(file, error.message()))?;
-    Ok(copy)
+    let is_empty_dump = is_text && !has_objects(&mut copy, limits)?;
+    Ok((copy, is_empty_dump))
+}
+
+/// Whether the schema has anything but SQLite's own tables.
+fn has_objects(database: &mut Connection, limits: &Limits) -> Result<bool> {
+    let sql = "SELECT 1 FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' LIMIT 1";
+    Ok(!database.run(sql, limits)?.is_empty())
 }
 
 fn unusable(file: &Path, reason: &str) -> Error {
