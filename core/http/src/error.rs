@@ -38,13 +38,6 @@ impl ApiError {
     pub fn unavailable(code: ErrorCode, message: impl Into<String>) -> ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, message)
     }
-
-    /// The response with a JSON body, for the routes where rqlite sends one.
-    pub fn into_json(self) -> Response {
-        let message = json!({ "error": self.message, "code": self.code.as_str() }).to_string();
-        let json = [(CONTENT_TYPE, "application/json; charset=utf-8")];
-        (json, ApiError { message, ..self }).into_response()
-    }
 }
 
 impl From<Error> for ApiError {
@@ -72,6 +65,26 @@ impl IntoResponse for ApiError {
             response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
         response
+    }
+}
+
+/// The failure of a route for members. As in rqlite, its body is JSON, and an unknown ID gets 404.
+pub struct MemberError(ApiError);
+
+impl<E: Into<ApiError>> From<E> for MemberError {
+    fn from(error: E) -> MemberError {
+        MemberError(error.into())
+    }
+}
+
+impl IntoResponse for MemberError {
+    fn into_response(self) -> Response {
+        let MemberError(mut error) = self;
+        if error.code == ErrorCode::ConfigMember {
+            error.status = StatusCode::NOT_FOUND;
+        }
+        error.message = json!({ "error": error.message, "code": error.code.as_str() }).to_string();
+        ([(CONTENT_TYPE, "application/json; charset=utf-8")], error).into_response()
     }
 }
 

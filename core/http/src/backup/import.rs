@@ -103,7 +103,11 @@ async fn run_script(upload: &Upload, flags: &Flags) -> Result<Value, ApiError> {
             let reason = error.reason();
             let code = error.code().as_str();
             let detail = error.message();
-            json!({ "error": reason, "code": code, "detail": detail })
+            let mut v2 = json!({ "message": reason });
+            if let Some(code) = error.sqlite_code() {
+                v2["sqlite"] = json!({ "code": code & 0xff, "extended_code": code });
+            }
+            json!({ "error": reason, "error_v2": v2, "code": code, "detail": detail })
         }
         Err(error) => return Err(interrupted(&error)),
     })

@@ -2,12 +2,11 @@
 
 use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use quorumlite::{Error, ErrorCode, Member, Role};
 use serde::Deserialize;
 
-use crate::error::ApiError;
+use crate::error::{ApiError, MemberError};
 use crate::flags::{Flags, PathParameter};
 use crate::json::parse;
 use crate::redirect;
@@ -25,7 +24,7 @@ pub async fn transfer(
     State(state): State<AppState>,
     flags: Flags,
     body: Bytes,
-) -> Result<Response, ApiError> {
+) -> Result<Response, MemberError> {
     if let Some(redirect) = redirect::to_leader(&state, &flags)? {
         return Ok(redirect);
     }
@@ -55,7 +54,7 @@ pub async fn remove(
     State(state): State<AppState>,
     flags: Flags,
     body: Bytes,
-) -> Result<Response, ApiError> {
+) -> Result<Response, MemberError> {
     if let Some(redirect) = redirect::to_leader(&state, &flags)? {
         return Ok(redirect);
     }
@@ -66,31 +65,23 @@ pub async fn remove(
     }
 }
 
-/// `POST /promote` and `POST /demote`. As in rqlite, errors are JSON, and an unknown ID gets 404.
+/// `POST /promote` and `POST /demote`.
 pub async fn set_vote<const VOTES: bool>(
     State(state): State<AppState>,
     flags: Flags,
     body: Bytes,
-) -> Response {
-    let change = async {
-        if let Some(redirect) = redirect::to_leader(&state, &flags)? {
-            return Ok(redirect);
-        }
-        let id = member_in(&body)?;
-        let timeout = flags.duration("timeout")?;
-        if VOTES {
-            state.node.promote(&id, timeout).await?;
-        } else {
-            state.node.demote(&id, flags.has("force"), timeout).await?;
-        }
-        Ok(().into_response())
-    };
-    change.await.unwrap_or_else(|mut error: ApiError| {
-        if error.code == ErrorCode::ConfigMember {
-            error.status = StatusCode::NOT_FOUND;
-        }
-        error.into_json()
-    })
+) -> Result<Response, MemberError> {
+    if let Some(redirect) = redirect::to_leader(&state, &flags)? {
+        return Ok(redirect);
+    }
+    let id = member_in(&body)?;
+    let timeout = flags.duration("timeout")?;
+    if VOTES {
+        state.node.promote(&id, timeout).await?;
+    } else {
+        state.node.demote(&id, flags.has("force"), timeout).await?;
+    }
+    Ok(().into_response())
 }
 
 fn member_in(body: &[u8]) -> Result<String, ApiError> {

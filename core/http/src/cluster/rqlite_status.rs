@@ -8,7 +8,7 @@ use axum::response::Response;
 use quorumlite::{Member, Role, Status};
 use serde_json::{Value, json};
 
-use crate::error::ApiError;
+use crate::error::{ApiError, MemberError};
 use crate::flags::Flags;
 use crate::json::respond;
 use crate::state::AppState;
@@ -75,7 +75,7 @@ pub async fn nodes(State(state): State<AppState>, flags: Flags) -> Result<Respon
 }
 
 /// `GET /leader`.
-pub async fn leader(State(state): State<AppState>, flags: Flags) -> Result<Response, ApiError> {
+pub async fn leader(State(state): State<AppState>, flags: Flags) -> Result<Response, MemberError> {
     let status = polled_status(&state, &flags).await?;
     let leader = find_leader(&status)
         .ok_or_else(|| ApiError::unavailable(ErrorCode::NoLeader, "leader not found"))?;

@@ -79,6 +79,7 @@ async fn a_failed_script_reports_the_line_and_what_was_applied() {
     let reply = upload(&server, "/db/load", script).await;
     let expected = json!({
         "error": "table t already exists",
+        "error_v2": {"message": "table t already exists", "sqlite": {"code": 1, "extended_code": 1}},
         "code": "SQLITE_ERROR",
         "detail": "line 2: table t already exists: the transactions before it are applied",
     });

@@ -62,6 +62,11 @@ async fn impossible_requests_are_client_errors() {
     ] {
         let reply = server.request(method, path).body(body).send().await;
         assert_eq!(reply.status, 400, "{path} {body}: {reply:?}");
+        if matches!(path, "/leader" | "/remove") {
+            assert_eq!(reply.header("content-type"), Some("application/json; charset=utf-8"));
+            assert_eq!(reply.json()["code"].as_str(), reply.header("x-quorumlite-code"));
+            assert!(reply.json()["error"].is_string(), "{reply:?}");
+        }
     }
     assert_eq!(server.get("/status?key=store.nothing").await.json(), json!({}));
     server.close().await;
@@ -96,6 +101,9 @@ async fn a_follower_describes_and_changes_the_cluster() {
     assert_eq!(follower.post("/api/members/n3/demote", json!({})).await.status, 200);
     eventually("n3 is a learner", async || voters().await == 2).await;
     assert_eq!(follower.get("/nodes?nonvoters").await.json()["n3"]["voter"], false);
+
+    let unknown = follower.post("/leader", json!({ "id": "n9" })).await;
+    assert_eq!((unknown.status, &unknown.json()["code"]), (404, &json!("CONFIG_MEMBER")));
 
     // Only n2 can take over.
     assert_eq!(follower.post("/leader", json!({ "id": "n3" })).await.status, 400);

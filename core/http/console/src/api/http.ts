@@ -76,11 +76,9 @@ export async function request(
     );
   });
   if (response.ok) return response;
-  throw httpError(
-    response.status,
-    await response.text(),
-    response.headers.get("X-Quorumlite-Code"),
-  );
+  const isJson = response.headers.get("Content-Type")?.startsWith("application/json");
+  const message: string = isJson ? ((await response.json()).error ?? "") : await response.text();
+  throw httpError(response.status, message, response.headers.get("X-Quorumlite-Code"));
 }
 
 export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
