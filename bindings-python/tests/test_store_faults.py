@@ -260,3 +260,34 @@ def test_uploads_continue_while_old_backups_are_deleted(bucket: Bucket) -> None:
         finally:
             released.set()
     assert bucket.restored("SELECT a FROM t") == 7
+
+
+def test_a_new_leader_and_pruning_do_not_list_the_middle_of_the_history(
+    bucket: Bucket, server: Child, tmp_path: Path
+) -> None:
+    def bases() -> list[str]:
+        paths = (request.path for request in bucket.requests if request.method == "PUT")
+        return sorted({path.split("/base-")[1].split("-")[1] for path in paths if "/base-" in path})
+
+    def add_base(node: quorumlite.Node) -> None:
+        node.execute("INSERT INTO t VALUES (1)")
+        index = node.content_hash().index
+        until(lambda: any(int(base) >= index for base in bases()))
+
+    fill(tmp_path, 1)
+    backups = Backups(bucket.url, options=bucket.options, interval=0.01)
+    with quorumlite.open(tmp_path, backups=backups) as node:
+        for _ in range(5):
+            add_base(node)
+        cluster = node.status().cluster_id
+    # Three pages of a listing, in the log of the oldest backup that will stay.
+    key = f"app/{cluster}/log-{bases()[1]}-%d.qlb"
+    name = bucket.url.split("/")[2]
+    server.ask(f"len([s3.put_object({name!r}, {key!r} % i, b'') for i in range(2001)])")
+    backups = Backups(bucket.url, options=bucket.options, interval=0.01, keep=len(bases()))
+    bucket.requests.clear()
+    with quorumlite.open(tmp_path, backups=backups) as node:
+        add_base(node)
+        until(lambda: any("?delete" in request.path for request in bucket.requests))
+    assert not any("continuation-token" in request.path for request in bucket.requests)
+    assert bucket.restored("SELECT count(*) FROM t") == 7

@@ -195,6 +195,13 @@ impl Catalog {
         })
     }
 
+    /// Whether a segment that begins before `index` leads to neither a base nor another segment.
+    pub(crate) fn has_loose_end_before(&self, index: u64) -> bool {
+        let known: HashSet<Point> =
+            self.objects.iter().map(|o| o.name.start().unwrap_or(o.name.to)).collect();
+        self.segments().any(|(from, o)| from.index < index && !known.contains(&o.name.to))
+    }
+
     /// Whether a second history ends with a write that the longest one lacks. Members also upload
     /// overlapping parts of one history, but then the shorter part ends with an earlier write.
     pub(crate) fn has_branches(&self) -> bool {

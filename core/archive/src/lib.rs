@@ -29,6 +29,8 @@ mod format;
 mod http;
 mod io;
 mod keys;
+#[cfg(all(test, feature = "object-store"))]
+mod listing_tests;
 mod marker;
 mod name;
 mod options;

@@ -42,7 +42,7 @@ impl Store {
         match *self {}
     }
 
-    pub(crate) async fn list_bases(&self, _: &str) -> Result<Vec<(String, u64)>> {
+    pub(crate) async fn list_before(&self, _: &str, _: u64) -> Result<Vec<(String, u64)>> {
         match *self {}
     }
 

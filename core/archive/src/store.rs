@@ -222,21 +222,25 @@ impl Store {
         Ok(keys.collect())
     }
 
-    /// As [`Store::list`], but with few requests however long the log is: it stops at the first
-    /// segment, whose name sorts after those of the bases.
-    pub(crate) async fn list_bases(&self, cluster: &str) -> Result<Vec<(String, u64)>> {
+    /// The bases, and the segments that begin before `index`. Names sort in that order, so the
+    /// listing stops at the first later segment.
+    pub(crate) async fn list_before(
+        &self,
+        cluster: &str,
+        index: u64,
+    ) -> Result<Vec<(String, u64)>> {
+        let end = format!("{SEGMENT_PREFIX}{index:012}");
         if self.folder.is_some() {
-            return self.list_folder(cluster, |name| name < SEGMENT_PREFIX).await;
+            return self.list_folder(cluster, move |name| name < end.as_str()).await;
         }
         let keys = self.objects.list(Some(&self.path(cluster))).map_ok(|object| {
             (format!("{cluster}/{}", object.location.filename().unwrap_or_default()), object.size)
         });
-        let segments = format!("{cluster}/{SEGMENT_PREFIX}");
-        let bases = keys.try_take_while(|(key, _)| ready(Ok(*key < segments)));
-        self.listed(bases.try_collect()).await
+        let end = format!("{cluster}/{end}");
+        self.listed(keys.try_take_while(|(key, _)| ready(Ok(*key < end))).try_collect()).await
     }
 
-    /// What [`Store::list_bases`] leaves out, except the segments that begin before `index`.
+    /// What [`Store::list_before`] leaves out: the other segments, and the markers.
     pub(crate) async fn list_from(&self, cluster: &str, index: u64) -> Result<Vec<(String, u64)>> {
         let first = format!("{SEGMENT_PREFIX}{index:012}");
         if self.folder.is_some() {

@@ -93,17 +93,46 @@ impl Archive {
     /// not grow with the history. If that does not lead to `end`, or two histories are known, it
     /// lists everything.
     pub async fn recent(&self, timeline: &str, end: Option<Point>) -> Result<Catalog> {
+        let mut keys = self.store.list_before(timeline, 0).await?;
+        let newest = base_points(&keys).last().map_or(0, |base| base.index);
+        keys.extend(self.store.list_from(timeline, newest).await?);
+        let is_enough = |recent: &Catalog| end.is_none_or(|end| !recent.chain_to(end).is_empty());
+        self.part_or_all(timeline, keys, is_enough).await
+    }
+
+    /// What a new writer needs: as [`Archive::recent`], but with enough of the log to tell at which
+    /// index the last write is, even if the newest base has it.
+    pub async fn tail(&self, timeline: &str) -> Result<Catalog> {
+        let mut keys = self.store.list_before(timeline, 0).await?;
+        let start = tail_start(&base_points(&keys));
+        keys.extend(self.store.list_from(timeline, start).await?);
+        self.part_or_all(timeline, keys, |_| true).await
+    }
+
+    /// What [`Catalog::surplus`] needs: the [tail](Archive::tail), and the log before the last
+    /// `keep` bases. If that log has a loose end, a second history may go on from it in the part
+    /// between, so it lists everything.
+    pub async fn expiring(&self, timeline: &str, keep: usize) -> Result<Catalog> {
+        let bases = base_points(&self.store.list_before(timeline, 0).await?);
+        let start = tail_start(&bases);
+        let oldest_kept = bases.get(bases.len().saturating_sub(keep));
+        let end = oldest_kept.map_or(0, |base| base.index).min(start);
+        let mut keys = self.store.list_before(timeline, end).await?;
+        keys.extend(self.store.list_from(timeline, start).await?);
+        self.part_or_all(timeline, keys, |part| !part.has_loose_end_before(end)).await
+    }
+
+    /// The catalog of `keys`, unless it is not enough or the timeline shows an irregularity.
+    async fn part_or_all(
+        &self,
+        timeline: &str,
+        keys: Vec<(String, u64)>,
+        is_enough: impl FnOnce(&Catalog) -> bool,
+    ) -> Result<Catalog> {
+        let part = self.parse(keys, IfFrozen::Skip).await?;
         let is_branched = self.branched.lock().contains(timeline);
-        if !is_branched {
-            let mut keys = self.store.list_bases(timeline).await?;
-            let bases = keys.iter().filter_map(|(key, _)| Name::parse(key));
-            let newest = bases.map(|base| base.to.index).max().unwrap_or(0);
-            keys.extend(self.store.list_from(timeline, newest).await?);
-            let recent = self.parse(keys, IfFrozen::Skip).await?;
-            let is_enough = end.is_none_or(|end| !recent.chain_to(end).is_empty());
-            if is_enough && !recent.has_gap() && !recent.has_branches() {
-                return Ok(recent);
-            }
+        if !is_branched && is_enough(&part) && !part.has_gap() && !part.has_branches() {
+            return Ok(part);
         }
         self.catalog(timeline).await
     }
@@ -121,7 +150,7 @@ impl Archive {
 
     /// The bases of one timeline, which are much quicker to list than its log.
     pub async fn bases(&self, timeline: &str) -> Result<Catalog> {
-        self.parse(self.store.list_bases(timeline).await?, IfFrozen::Skip).await
+        self.parse(self.store.list_before(timeline, 0).await?, IfFrozen::Skip).await
     }
 
     /// The objects of `timeline` and of all timelines related to it.
@@ -390,6 +419,21 @@ impl Archive {
     pub async fn remove(&self, keys: &[String]) -> Result<()> {
         self.store.remove(keys).await
     }
+}
+
+/// Where the bases among `keys` are, in the order of the log.
+fn base_points(keys: &[(String, u64)]) -> Vec<Point> {
+    let bases = keys.iter().filter_map(|(key, _)| Name::parse(key)).filter(|n| n.made().is_some());
+    let mut points: Vec<_> = bases.map(|base| base.to).collect();
+    points.sort_unstable();
+    points
+}
+
+/// The index of the last of `bases` that lacks the newest one's last write, or else of the first.
+fn tail_start(bases: &[Point]) -> u64 {
+    let last_write = bases.last().map(|base| base.time);
+    let earlier = bases.iter().rfind(|base| Some(base.time) != last_write);
+    earlier.or(bases.first()).map_or(0, |base| base.index)
 }
 
 /// Encodes a file into the parts of an upload.

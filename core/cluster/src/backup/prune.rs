@@ -63,8 +63,9 @@ impl Pruner {
 }
 
 async fn prune(writer: &BackupWriter, index: u64) -> Result<()> {
-    let catalog = writer.archive.catalog(&writer.timeline).await?;
-    let surplus = catalog.surplus(writer.options.keep as usize, index);
+    let keep = writer.options.keep as usize;
+    let catalog = writer.archive.expiring(&writer.timeline, keep).await?;
+    let surplus = catalog.surplus(keep, index);
     if surplus.is_empty() || writer.last_shared_write(&catalog).await?.is_none() {
         return Ok(());
     }

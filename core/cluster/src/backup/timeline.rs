@@ -28,7 +28,7 @@ impl BackupWriter {
         let is_standalone = backups.is_standalone();
         file.origin.take_if(|origin| !is_standalone && origin.reason == Reason::Copy);
         backups.progress.lock().timeline = Some(file.timeline().to_owned());
-        let mut catalog = self.archive.catalog(file.timeline()).await?;
+        let mut catalog = self.archive.tail(file.timeline()).await?;
         self.confirm().await?;
         let chosen = self.choose_key(file.timeline(), &catalog).await;
         // The writes of a copy are not missing from the original's backups.

@@ -179,7 +179,7 @@ impl BackupWriter {
     /// Returns the folder's last position, if this member can continue from it.
     async fn prepare_flush(&mut self) -> Result<Option<Point>> {
         self.timeline = self.backups.replica.identity.cluster_hex();
-        let catalog = self.archive.catalog(&self.timeline).await?;
+        let catalog = self.archive.tail(&self.timeline).await?;
         self.choose_key(&self.timeline.clone(), &catalog).await?;
         // Members that close together must not write to the same name.
         let me = self.backups.replica.node_id();
