@@ -291,3 +291,20 @@ def test_a_new_leader_and_pruning_do_not_list_the_middle_of_the_history(
         until(lambda: any("?delete" in request.path for request in bucket.requests))
     assert not any("continuation-token" in request.path for request in bucket.requests)
     assert bucket.restored("SELECT count(*) FROM t") == 7
+
+
+@pytest.mark.parametrize("variable", ["HTTP_PROXY", "all_proxy"])
+def test_a_store_on_loopback_uses_only_a_proxy_in_its_options(
+    bucket: Bucket, monkeypatch: pytest.MonkeyPatch, variable: str
+) -> None:
+    # The bucket's server is also the proxy, and a request to a proxy names the whole URL.
+    endpoint = bucket.options["endpoint"]
+    monkeypatch.setenv(variable, endpoint)
+    monkeypatch.setenv("NO_PROXY", "")
+    monkeypatch.setenv("no_proxy", "")
+    bucket.refuse = lambda _: (400, "Recorded", "")
+    for options, start in [({}, "/bucket-"), ({"proxy_url": endpoint}, endpoint)]:
+        bucket.options |= options
+        with pytest.raises(quorumlite.UnavailableError, match="Recorded"):
+            bucket.restored("SELECT 1")
+        assert bucket.requests[-1].path.startswith(start)

@@ -5,6 +5,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
+use reqwest::{ClientBuilder, Url};
 
 use crate::name::{EXTENSION, is_cluster};
 use crate::outage::Sender;
@@ -25,18 +26,34 @@ pub(crate) struct Connector;
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let failed = |source| object_store::Error::Generic { store: "HTTP", source };
-        let reads = client(options, true).map_err(failed)?;
-        let others = client(options, false).map_err(failed)?;
-        Ok(HttpClient::new(Service { reads, others, sender: Sender::default() }))
+        let tls = http_client::tls(None).map_err(failed)?.with_no_client_auth();
+        let builder = || http_client::client(tls.clone());
+        let remote = Clients::new(options, builder).map_err(failed)?;
+        let loopback = Clients::new(options, || builder().no_proxy()).map_err(failed)?;
+        Ok(HttpClient::new(Service { remote, loopback, sender: Sender::default() }))
     }
 }
 
 #[derive(Debug)]
 struct Service {
+    remote: Clients,
+    /// These ignore the proxies in the environment, but not the option `proxy_url`.
+    loopback: Clients,
+    sender: Sender,
+}
+
+#[derive(Debug)]
+struct Clients {
     /// A download can take any time, so this client's timeout applies to each pause in it.
     reads: reqwest::Client,
     others: reqwest::Client,
-    sender: Sender,
+}
+
+impl Clients {
+    fn new(options: &ClientOptions, builder: impl Fn() -> ClientBuilder) -> Result<Self, Failure> {
+        let reads = client(builder(), options, true)?;
+        Ok(Clients { reads, others: client(builder(), options, false)? })
+    }
 }
 
 impl HttpService for Service {
@@ -54,7 +71,10 @@ impl HttpService for Service {
                 .query()
                 .is_some_and(|query| query.contains("delimiter=") || query.contains("prefix="));
             let is_read = request.method().as_str() == "GET" && !is_listing;
-            let client = if is_read { &self.reads } else { &self.others };
+            let url = Url::parse(&request.uri().to_string());
+            let is_loopback = url.is_ok_and(|url| http_client::is_loopback(&url));
+            let clients = if is_loopback { &self.loopback } else { &self.remote };
+            let client = if is_read { &clients.reads } else { &clients.others };
             let response = self.sender.send(client, request).await?;
             if !is_listing {
                 return Ok(response);
@@ -92,11 +112,14 @@ fn ends_with_our_name(text: &str) -> bool {
         && (file.is_empty() || (is_plain && file.ends_with(EXTENSION)))
 }
 
-fn client(options: &ClientOptions, streams: bool) -> Result<reqwest::Client, Failure> {
+fn client(
+    builder: ClientBuilder,
+    options: &ClientOptions,
+    streams: bool,
+) -> Result<reqwest::Client, Failure> {
     let value = |key| options.get_config_value(&key);
     let is_yes = |text: String| ["1", "true", "on", "yes", "y"].contains(&&*text.to_lowercase());
-    let mut client = http_client::client(http_client::tls(None)?.with_no_client_auth())
-        .https_only(!value(ClientConfigKey::AllowHttp).is_some_and(is_yes));
+    let mut client = builder.https_only(!value(ClientConfigKey::AllowHttp).is_some_and(is_yes));
     if let Some(time) = value(ClientConfigKey::Timeout) {
         let time = humantime::parse_duration(&time)?;
         client = if streams { client.read_timeout(time) } else { client.timeout(time) };
