@@ -8,7 +8,7 @@ use {
     domain::resolv::StubResolver,
     domain::resolv::stub::conf::{ResolvConf, ResolvOptions},
     futures_util::StreamExt,
-    futures_util::stream::FuturesOrdered,
+    futures_util::stream::{FuturesOrdered, FuturesUnordered},
 };
 
 use crate::local_network::is_local_network;
@@ -22,6 +22,10 @@ pub fn is_service(address: &str) -> bool {
 /// Limits the results. Larger than any cluster.
 #[cfg(feature = "dns-srv")]
 const MAX_NODES: usize = 64;
+
+/// A small part of the time for a lookup, so that silent servers leave the others enough.
+#[cfg(feature = "dns-srv")]
+const HEAD_START: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// Phones have no /etc/resolv.conf, without which the resolver would query 127.0.0.1.
 const IS_MOBILE: bool = cfg!(any(target_os = "android", target_os = "ios"));
@@ -57,9 +61,32 @@ pub(super) async fn nodes(service: &str) -> io::Result<Vec<String>> {
     search(service, conf).await
 }
 
-/// The nodes of the first of the [`full_names`] that has any.
+/// Gives each name server a head start over the next, and takes the first nodes that one finds. The
+/// library alone would end a query with the first refusal or error.
 #[cfg(feature = "dns-srv")]
 async fn search(service: &str, conf: ResolvConf) -> io::Result<Vec<String>> {
+    let searches = conf.servers.iter().zip(0_u32..).map(|(server, rank)| {
+        let conf = ResolvConf { servers: vec![server.clone()], options: conf.options.clone() };
+        async move {
+            quorumlite_base::env::sleep(HEAD_START * rank).await;
+            (rank, search_on_server(service, conf).await)
+        }
+    });
+    let mut searches = FuturesUnordered::from_iter(searches);
+    let mut outcome = Err(io::Error::other("no name server is configured"));
+    while let Some((rank, found)) = searches.next().await {
+        match found {
+            // A fallback such as a public server may not know a private name.
+            Ok(nodes) if rank == 0 || !nodes.is_empty() => return Ok(nodes),
+            found => outcome = outcome.or(found),
+        }
+    }
+    outcome
+}
+
+/// The nodes of the first of the [`full_names`] that has any.
+#[cfg(feature = "dns-srv")]
+async fn search_on_server(service: &str, conf: ResolvConf) -> io::Result<Vec<String>> {
     let names = full_names(service, &conf.options);
     let resolver = StubResolver::from_conf(conf);
     // Ask for all at once, so that a long search list takes no longer than one name.
@@ -221,6 +248,33 @@ mod tests {
         assert_eq!(names("_q._tcp.db", 2), "_q._tcp.db _q._tcp.db.a.test _q._tcp.db.b.test");
         assert_eq!(names("_q._tcp.db", 5), "_q._tcp.db.a.test _q._tcp.db.b.test _q._tcp.db");
         assert_eq!(names("_q._tcp.db.", 5), "_q._tcp.db.");
+    }
+
+    #[cfg(feature = "dns-srv")]
+    #[tokio::test]
+    async fn a_later_name_server_replaces_those_that_are_silent_or_fail() {
+        use domain::resolv::stub::conf::{ServerConf, Transport};
+        use tokio::net::UdpSocket;
+
+        test_server::serve("_q._tcp.db.b.test", &[("n1.b.test", 7001)]).await;
+        let working = test_server::resolver_config().unwrap();
+        // No answer, SERVFAIL and REFUSED.
+        for rcode in [None, Some(2), Some(5)] {
+            let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+            let broken = ServerConf::new(socket.local_addr().unwrap(), Transport::UdpTcp);
+            tokio::spawn(async move {
+                let mut message = [0; 1500];
+                while let Ok((length, from)) = socket.recv_from(&mut message).await {
+                    let Some(rcode) = rcode else { continue };
+                    message[2..4].copy_from_slice(&[0x81, 0x80 | rcode]);
+                    socket.send_to(&message[..length], from).await.unwrap();
+                }
+            });
+            let mut conf = working.clone();
+            conf.parse(&mut "search a.test b.test\n".as_bytes()).unwrap();
+            conf.servers.insert(0, broken);
+            assert_eq!(search("_q._tcp.db", conf).await.unwrap(), ["n1.b.test:7001"], "{rcode:?}");
+        }
     }
 
     #[cfg(feature = "dns-srv")]
