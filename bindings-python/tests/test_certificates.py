@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
 import quorumlite
@@ -45,3 +46,28 @@ def test_health_warns_of_a_certificate_and_fails_once_it_has_expired(tmp_path: P
         code, output = health()
         assert code == 0
         assert "a certificate in" not in output
+
+
+@pytest.mark.parametrize("has_peer_certificate", [False, True])
+def test_the_certificate_for_https_is_watched(tmp_path: Path, has_peer_certificate: bool) -> None:
+    authority = Authority(tmp_path)
+    cert, key = authority.issue("web", days=10)
+    options: dict[str, Any] = {"http": "127.0.0.1:0", "http_cert": cert, "http_key": key}
+    if has_peer_certificate:
+        options |= dict(zip(["cert", "key"], authority.issue("n1", days=60), strict=True))
+        options |= {"ca": authority.ca, "listen": f"127.0.0.1:{find_free_port()}"}
+    with quorumlite.open(tmp_path / "data", **options) as node:
+        assert 9 * DAY < (node.status().certificate_seconds_left or 0) <= 10 * DAY + 1
+        assert f"{cert} expires within 1" in str(node.status().certificate_warning)
+
+        authority.issue("web", days=0)
+        eventually(lambda: node.status().certificate_seconds_left == 0)
+        command = [*TOOL, "health", str(tmp_path / "data")]
+        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=HANG)
+        assert done.returncode == 3
+        assert f"{cert} has expired, so HTTPS clients" in done.stdout + done.stderr
+
+        authority.issue("web", days=90)
+        eventually(lambda: node.status().certificate_warning is None)
+        days = round((node.status().certificate_seconds_left or 0) / DAY)
+        assert days == (60 if has_peer_certificate else 90)

@@ -35,6 +35,8 @@ tests:
       - { series: 'quorumlite_damaged{job="quorumlite", node="n1"}', values: 1x200 }
       - { series: 'quorumlite_options_differ{job="quorumlite"}', values: 1x200 }
       - { series: 'quorumlite_peer_clock_offset_seconds{job="quorumlite"}', values: -2x200 }
+      - { series: 'quorumlite_certificate_remaining_seconds{node="n1"}', values: 1209599x200 }
+      - { series: 'quorumlite_certificate_remaining_seconds{node="n2"}', values: 1209600x200 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 31m
@@ -50,6 +52,7 @@ tests:
           - { labels: '{alertname="QuorumliteDamagedReplica"}', value: 1 }
           - { labels: '{alertname="QuorumliteOptionsDiffer"}', value: 1 }
           - { labels: '{alertname="QuorumliteWrongClock"}', value: 1 }
+          - { labels: '{alertname="QuorumliteCertificateExpires"}', value: 1 }
 
   - name: an application that keeps ending is reported, although it always runs somewhere
     interval: 10s

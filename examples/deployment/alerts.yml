@@ -95,3 +95,11 @@ groups:
         annotations:
           summary: "The clocks of {{ $labels.node }} and {{ $labels.peer }} differ."
           runbook: docs/runbooks/wrong-clock.md
+
+      - alert: QuorumliteCertificateExpires
+        expr: quorumlite_certificate_remaining_seconds < 14 * 24 * 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate of {{ $labels.node }} has less than two weeks left."
+          runbook: docs/guides/monitoring.md#certificates

@@ -73,7 +73,9 @@ def check_monitoring():
         text = text.replace("$job", job).replace("$__rate_interval", "20s")
         wait_for(f"a result of {text}", lambda text=text: query(text), 30)
     # The unit tests of the rules would not notice that a metric has been renamed.
-    for name in set(re.findall(r"quorumlite_\w+", (EXAMPLES / "alerts.yml").read_text())):
+    used = set(re.findall(r"quorumlite_\w+", (EXAMPLES / "alerts.yml").read_text()))
+    # These nodes have a secret, and no certificate.
+    for name in used - {"quorumlite_certificate_remaining_seconds"}:
         check(query(name), f"alerts.yml uses {name}, which no node reports")
     wait_for("no alert to be pending or firing", lambda: not query("ALERTS"), 30)
     print(f"All {len(queries)} queries of the dashboard have results, and there is no alert.")

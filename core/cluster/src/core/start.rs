@@ -208,7 +208,8 @@ impl Starting {
         let outbox = Outbox::new(replica, writes, &databases.pending_writes);
         let upgrade = VersionUpgrade::new(replica, peers, InitialPeers::of(config));
         let counters = databases.sessions.counters.clone();
-        let observer = Observer::new(replica, peers, events.clone(), counters);
+        let observer =
+            Observer::new(replica, peers, events.clone(), counters, config.http_options());
         let clients = Tasks::default();
         // A node can be elected, and have a fault, before it has finished opening.
         let resignation = Resignation::start(peers, writes, &clients.tracker, &clients.stop);

@@ -1,6 +1,7 @@
 //! [`Observer`]: produces `Node::events` by comparing successive states of the node.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,9 +11,11 @@ use quorumlite_base::error::ErrorKind;
 use quorumlite_base::events::{EventKind, EventStream, Events};
 use quorumlite_base::metrics::Counters;
 use quorumlite_base::sync::Mutex;
+use quorumlite_transport::Expiry;
 use tracing::Instrument;
 
 use super::observed::Observed;
+use crate::config::http_options::HttpOptions;
 use crate::peers::Peers;
 use crate::replica::Replica;
 use quorumlite_consensus::Consensus;
@@ -40,6 +43,10 @@ pub struct Observer {
     observed: Mutex<Observed>,
     /// The leaders of recent terms.
     leaders: Mutex<BTreeMap<u64, String>>,
+    /// `http_cert` and `http_key`.
+    https_files: Option<(PathBuf, PathBuf)>,
+    /// Of the last usable version of those files, which the server keeps using too.
+    https_expiry: Mutex<Option<Expiry>>,
 }
 
 impl Observer {
@@ -48,8 +55,13 @@ impl Observer {
         peers: &Arc<Peers>,
         events: Events,
         counters: Arc<Counters>,
+        http: HttpOptions,
     ) -> Arc<Self> {
+        let https_files = http.cert.zip(http.key);
+        let https_expiry = https_files.as_ref().and_then(|(cert, key)| Expiry::of_https(cert, key));
         Arc::new(Self {
+            https_files,
+            https_expiry: Mutex::new(https_expiry),
             consensus: replica.consensus.clone(),
             peers: peers.clone(),
             replica: replica.clone(),
@@ -95,6 +107,13 @@ impl Observer {
         self.leaders.lock().get(&term).cloned()
     }
 
+    /// Of the certificate that ends first: that for other nodes, or that for HTTPS.
+    pub(super) fn expiry(&self) -> Option<Expiry> {
+        let for_nodes = self.replica.client.tls().and_then(|tls| tls.expiry());
+        let all = for_nodes.into_iter().chain(self.https_expiry.lock().clone());
+        all.min_by_key(|expiry| expiry.seconds_left(std::time::UNIX_EPOCH))
+    }
+
     fn capture(&self) -> Observed {
         let answers = self.peers.health();
         let silent = answers.into_iter().filter(|(_, answer)| answer.is_none());
@@ -102,7 +121,7 @@ impl Observer {
         let members = self.consensus.membership.members().into_iter();
         let damage = self.consensus.system_database().health().check_sound().err();
         let file_faults = &self.replica.file_faults;
-        let expiry = self.replica.client.tls().and_then(|tls| tls.expiry());
+        let expiry = self.expiry();
         Observed {
             leader: self.consensus.leadership.leader_in_term(),
             members: members.map(|m| (m.node_id, m.info.address, m.role)).collect(),
@@ -160,18 +179,32 @@ pub(crate) fn start(observer: &Arc<Observer>) {
 
 /// Notices renewed certificate files, which otherwise only a new connection would read.
 fn watch_certificates(observer: &Arc<Observer>) {
-    let Some(tls) = observer.replica.client.tls().filter(|tls| tls.expiry().is_some()) else {
+    let tls = observer.replica.client.tls().filter(|tls| tls.expiry().is_some());
+    let tls = tls.map(Arc::downgrade);
+    let https_files = observer.https_files.clone();
+    if tls.is_none() && https_files.is_none() {
         return;
-    };
-    let tls = Arc::downgrade(tls);
+    }
     let weak = Arc::downgrade(observer);
     let task = async move {
         loop {
             env::sleep(env::coalesced_delay(INTERVAL)).await;
-            let Some(tls) = tls.upgrade() else { return };
-            _ = env::blocking::run(move || tls.reload()).await;
+            let tls = tls.as_ref().and_then(std::sync::Weak::upgrade);
+            let https_files = https_files.clone();
+            let reload = move || {
+                if let Some(tls) = tls {
+                    tls.reload();
+                }
+                https_files.and_then(|(cert, key)| Expiry::of_https(&cert, &key))
+            };
+            let https_expiry = env::blocking::run(reload).await;
             match weak.upgrade() {
-                Some(observer) if observer.replica.stopped().is_none() => observer.observe(),
+                Some(observer) if observer.replica.stopped().is_none() => {
+                    if let Ok(Some(expiry)) = https_expiry {
+                        *observer.https_expiry.lock() = Some(expiry);
+                    }
+                    observer.observe();
+                }
                 _ => return,
             }
         }

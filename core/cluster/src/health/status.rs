@@ -96,7 +96,7 @@ impl Reporter {
         let (local, remote) = self.replica.memory().read_lease.reads();
         let write_locks = self.databases.write_locks.status();
         let turn_waiters = self.databases.reads.pool.turns.waiters();
-        let expiry = self.replica.client.tls().and_then(|tls| tls.expiry());
+        let expiry = self.observer.expiry();
         let now = env::wall_clock();
         Status {
             certificate_warning: expiry.as_ref().and_then(|expiry| expiry.warning(now)),
