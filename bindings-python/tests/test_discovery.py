@@ -397,7 +397,8 @@ def test_etcd_without_authentication_ignores_the_user(site: Site) -> None:
     site.cluster_of(1, 2)
 
 
-def test_etcd_takes_the_user_from_a_client_certificate(site: Site) -> None:
+@pytest.mark.parametrize("user", ["", "root:"])
+def test_etcd_takes_the_user_from_a_client_certificate(site: Site, user: str) -> None:
     authority = Authority(site.folder)
     server = f"127.0.0.1:{find_free_port()}"
     cert, key = authority.issue("etcd", days=90)
@@ -416,5 +417,7 @@ def test_etcd_takes_the_user_from_a_client_certificate(site: Site) -> None:
     eventually(lambda: succeeds("endpoint health"))
     for arguments in "user add root:unused", "user grant-role root root", "auth enable":
         assert succeeds(arguments)
+    site.variables["ETCDCTL_USER"] = user
+    assert succeeds("get apps/shop")
     site.start(1, 2, discovery=f"etcd+https://{server}/apps/shop", bootstrap_expect=2)
     site.cluster_of(1, 2)

@@ -34,6 +34,10 @@ impl<'a> Session<'a> {
             Some(password) => (user.as_str(), password.as_str()),
             None => user.split_once(':').unwrap_or((&user, "")),
         };
+        // `etcdctl` does not log in then either, which leaves the user to the client certificate.
+        if name.is_empty() || password.is_empty() {
+            return Ok(session);
+        }
         let login = AuthenticateRequest { name: name.into(), password: password.into() };
         match session.call("Auth/Authenticate", login).await {
             Ok(AuthenticateResponse { token }) => session.token = Some(token),
