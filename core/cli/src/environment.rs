@@ -34,6 +34,15 @@ const VERBATIM: [&str; 5] = ["SECRET", "TOKEN", "BACKUP_KEY", "BACKUP_OLD_KEYS",
 
 /// Refuses a mistyped or garbled variable of any command, because they share their environment.
 pub fn check_variables() -> Result<(), Failure> {
+    for (name, _) in env::vars_os() {
+        if let Some(option) = name.to_string_lossy().strip_prefix("\u{feff}QUORUMLITE_") {
+            return Err(Error::invalid(format!(
+                "QUORUMLITE_{option} has a byte order mark before its name: save the file that \
+                 sets it as UTF-8 without one"
+            ))
+            .into());
+        }
+    }
     let serve = ServeArgs::augment_args(Command::new("serve"));
     let arguments = serve.get_arguments().map(|arg| arg.get_id().as_str().to_uppercase());
     let options: Vec<_> = arguments.chain(OTHERS.map(String::from)).collect();

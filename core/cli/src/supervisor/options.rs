@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use clap::{Args, Command, FromArgMatches};
-use quorumlite::{Config, Consistency, Role};
+use quorumlite::{Config, Consistency, Error, Role};
 
+use super::args::RunArgs;
 use crate::discovery::DiscoveryArgs;
 use crate::environment::with_variable;
 use crate::failure::Failure;
@@ -24,6 +25,7 @@ impl Variables {
     /// # Errors
     /// A usage error if a variable is malformed.
     pub fn read() -> Result<Variables, Failure> {
+        refuse_unread()?;
         let command = Variables::augment_args(Command::new("quorumlite")).mut_args(with_variable);
         let matches = command.try_get_matches_from(["quorumlite"]);
         let mut variables = matches.and_then(|m| Variables::from_arg_matches(&m)).map_err(|e| {
@@ -62,4 +64,23 @@ impl Variables {
             fence: None,
         }
     }
+}
+
+/// Refuses a variable for an option of `run` itself. Those are not read from the environment, which
+/// jobs and nested commands share. A script may pass the variable as the flag.
+fn refuse_unread() -> quorumlite::Result<()> {
+    let is_given = |flag: &str| {
+        std::env::args_os().any(|arg| arg.to_string_lossy().split('=').next() == Some(flag))
+    };
+    let run = RunArgs::augment_args(Command::new("run"));
+    for long in run.get_arguments().filter_map(clap::Arg::get_long) {
+        let name = format!("QUORUMLITE_{}", long.replace('-', "_").to_uppercase());
+        let flag = format!("--{long}");
+        if std::env::var_os(&name).is_some_and(|value| !value.is_empty()) && !is_given(&flag) {
+            return Err(Error::invalid(format!(
+                "{name} is not read from the environment: unset it, and pass {flag} to `run`"
+            )));
+        }
+    }
+    Ok(())
 }

@@ -42,6 +42,28 @@ pub struct Replication {
     adopts_replaced: bool,
 }
 
+/// Refuses an item of [`DATABASES`] that is a list with the wrong separator, since none of its files
+/// would be replicated. The name of something that exists may have a comma.
+fn refuse_list(place: &Path) -> Result<()> {
+    let mut missing =
+        place.ancestors().take_while(|path| !path.exists()).filter_map(Path::file_name);
+    let text = place.to_string_lossy();
+    let continues_after = |ending: &str| {
+        text.split(ending).skip(1).any(|rest| rest.starts_with([',', ';', ' ', '\n']))
+    };
+    if missing.any(|name| name.to_string_lossy().contains([',', ';']))
+        || [".db", ".sqlite", ".sqlite3"].into_iter().any(continues_after)
+    {
+        let separator = if cfg!(windows) { ';' } else { ':' };
+        let message = format!(
+            "{DATABASES} would name the one path {text:?}: separate paths with '{separator}', as \
+             in PATH. If it is one path, pass it with --database"
+        );
+        return Err(Error::new(ErrorCode::ConfigDatabases, message));
+    }
+    Ok(())
+}
+
 impl Replication {
     /// Gives the node the places in [`DATABASES`] and `args`, and creates its data directory.
     ///
@@ -50,7 +72,9 @@ impl Replication {
     pub fn prepare(args: &RunArgs, variables: &Variables) -> Result<Replication> {
         let listed = env::var_os(DATABASES).unwrap_or_default();
         let listed = env::split_paths(&listed).filter(|path| path != Path::new(""));
-        let all: Vec<_> = listed.chain(args.database.iter().cloned()).collect();
+        let mut all: Vec<_> = listed.collect();
+        all.iter().try_for_each(|place| refuse_list(place))?;
+        all.extend(args.database.iter().cloned());
         let Some(first) = all.first().cloned() else {
             let message =
                 "no database was specified: pass a file, a folder or a pattern with --database";

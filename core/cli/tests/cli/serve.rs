@@ -206,3 +206,23 @@ fn what_an_env_file_leaves_in_a_path_is_named_and_nothing_is_created() {
         refuses(command, cause);
     }
 }
+
+#[cfg(unix)]
+#[test]
+fn a_variable_that_run_would_misread_is_named_and_nothing_is_created() {
+    let home = tempfile::tempdir().expect("a directory");
+    for (name, value, cause) in [
+        ("QUORUMLITE_DATABASES", "a.db,b.db", "separate paths with ':'"),
+        ("QUORUMLITE_DATABASES", "one/, two/", "separate paths with ':'"),
+        ("QUORUMLITE_DATABASES", "a.db b.db", "separate paths with ':'"),
+        ("QUORUMLITE_MAX_FILE_BYTES", "bad", "pass --max-file-bytes"),
+        ("QUORUMLITE_INSTANCES", "all", "pass --instances"),
+        ("\u{feff}QUORUMLITE_PEERS", "a:1", "QUORUMLITE_PEERS has a byte order mark"),
+    ] {
+        let mut command = quorumlite("run --database c.db --once -- true");
+        command.current_dir(&home).env(name, value);
+        let (status, _, err) = outcome(&run(command, ""));
+        assert!(status != Some(0) && err.contains(cause), "{cause}: {err}");
+        assert_eq!(std::fs::read_dir(&home).expect("a listing").count(), 0);
+    }
+}
