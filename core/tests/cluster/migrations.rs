@@ -346,6 +346,7 @@ async fn down_sections_never_run() {
         ("/* up */", "/* down */"),
         ("-- UP", "-- DOWN (rollback)"),
         ("-- !Ups", "-- !Downs"),
+        ("-- The table !Ups", "-- The table !Downs"),
         ("-- upgrade", "-- downgrade"),
         ("-- migrate:up", "-- migrate:down transaction:false"),
         ("-- +goose Up", "-- +goose Down"),
@@ -381,6 +382,11 @@ async fn prose_is_no_down_marker_and_an_unclear_comment_is_refused() {
         "CREATE TABLE a(x);\n-- Down payments\n-- Downloads\nCREATE TABLE b(x);",
         "CREATE TABLE a(x);\n/*\n-- Down\nDROP TABLE a;\n*/\nCREATE TABLE b(x);",
         "CREATE TABLE a(x);\n--rollback DROP TABLE a;\nCREATE TABLE b(x);\n-- Rollback:\n",
+        "CREATE TABLE a(x);\n-- migrate: download links\nCREATE TABLE b(x);",
+        "-- +goose Up\nCREATE TABLE a(x);\n-- Down payments\nCREATE TABLE b(x);",
+        "CREATE TABLE a(x); CREATE TABLE b(x);\n-- +goose Down\n-- Upgrade\nDROP TABLE a;",
+        "--liquibase formatted sql\n--changeset context:1 dbms:sqlite\nCREATE TABLE a(x);\n\
+         --rollback DROP TABLE a;\n--changeset ann:2\nCREATE TABLE b(x);",
     ];
     for (i, text) in prose.into_iter().enumerate() {
         assert_eq!(tables_after(&node, &format!("d{i}"), text).await.expect(text), "a b");
@@ -393,6 +399,12 @@ async fn prose_is_no_down_marker_and_an_unclear_comment_is_refused() {
         ("-- Up\nCREATE TABLE a(x); -- Down\nDROP TABLE a;", "line 2: this comment"),
         ("-- Down\nDROP TABLE a\n-- Up\nCREATE TABLE a(x);", "with a semicolon"),
         ("-- Down\nCREATE TABLE a(x);", "line 1: all statements are in a down section"),
+        ("-- +goose Up\nCREATE TABLE a(x);\n-- Rollback\nDROP TABLE a;", "line 3: this comment"),
+        ("-- +goose Up\n-- +goose ENVSUB ON\nSELECT '${HOME}';", "line 2: goose's ENVSUB"),
+        ("--changeset ann:1 context:test\nSELECT 1;", "line 1: Liquibase's context:test"),
+        ("-- changeset ann:1 dbms:\"mysql\"\nSELECT 1;", "line 1: Liquibase's dbms:mysql"),
+        ("--liquibase formatted sql\n--ignoreLines:1\nSELECT 1;", "line 2: Liquibase's ignorel"),
+        ("--liquibase formatted sql\n--precondition-sql-check x\nSELECT 1;", "line 2: Liquibase"),
         ("-- Up\rCREATE TABLE a(x);\r", "carriage return"),
     ] {
         let error = tables_after(&node, "refused", text).await.expect_err(text);
@@ -434,4 +446,60 @@ async fn a_migration_in_a_subfolder_is_refused_with_a_way_forward() {
     }
     write("4_pets.sql", "CREATE TABLE pet(name)");
     assert_eq!(folder().await.expect("it migrates").applied, [4]);
+}
+
+async fn migrate_files(node: &Node, files: &[(&str, &str)]) -> Result<MigrationReport> {
+    let dir = tempfile::tempdir().expect("a directory");
+    for (name, text) in files {
+        std::fs::write(dir.path().join(name), text).expect(name);
+    }
+    node.migrate(dir.path(), MigrateOptions::default()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_of_other_tools_are_applied_ignored_or_refused() {
+    let node = standalone().await;
+    let files = [
+        ("1_a.sql", "CREATE TABLE a(x)"),
+        ("1_a.rollback.sql", "DROP TABLE a"),
+        ("1_a.py", "# It generates 1_a.sql."),
+        ("2_b_up.sql", "CREATE TABLE b(x)"),
+        ("2_b_DOWN.sql", "DROP TABLE b"),
+        ("3_add_thumbs_down.sql", "DROP TABLE IF EXISTS thumbs; CREATE TABLE thumbs(x)"),
+        ("4_votes_up.sql", "CREATE TABLE ups(x)"),
+        ("5_votes_down.sql", "CREATE TABLE downs(x)"),
+        ("6_notes.md", ""),
+        ("_6_c.js", ""),
+    ];
+    assert_eq!(migrate_files(&node, &files).await.expect("it migrates").applied, [1, 2, 3, 4, 5]);
+    for (name, reason) in [
+        ("6_a_down.sql", "undoes migration 1"),
+        ("6_c.js", "6_c.js is numbered like a migration"),
+        ("6_c.sql.TXT", "only .sql files are applied"),
+        ("V6__c.sql", "has a name of Flyway"),
+        ("U1__a.sql", "is an undo migration"),
+        ("R__views.sql", "is a repeatable migration"),
+        ("3_other.sql", "have the same version"),
+    ] {
+        let more = [&files[..], &[(name, "DROP TABLE a")]].concat();
+        let error = migrate_files(&node, &more).await.expect_err(name);
+        assert_eq!(error.code().as_str(), "CONFIG_MIGRATION");
+        assert!(error.message().contains(reason), "{error}");
+    }
+    assert_eq!(number(&node, "SELECT count(*) FROM a, b, thumbs, ups, downs").await, 0);
+    let meant = [&files[..], &[("6_a_down.sql", "-- Up\nDROP TABLE a")]].concat();
+    assert_eq!(migrate_files(&node, &meant).await.expect("it migrates").applied, [6]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_line_ends_of_a_file_are_no_part_of_its_values() {
+    let node = standalone().await;
+    let files = [
+        ("1_windows.sql", "CREATE TABLE t(x);\r\nINSERT INTO t VALUES ('a\r\nb');"),
+        ("2_meant.sql", "INSERT INTO t VALUES ('c\r\nd');\n"),
+    ];
+    migrate_files(&node, &files).await.expect("it migrates");
+    let rows = node.query("SELECT x FROM t ORDER BY x", ()).await.expect("rows");
+    let values: Vec<_> = rows.iter().map(|row| row[0].as_str().map(String::from)).collect();
+    assert_eq!(values, [Some("a\nb".to_owned()), Some("c\r\nd".to_owned())]);
 }

@@ -9,6 +9,7 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use sha2::{Digest, Sha256};
 
+use super::folder::read_folder;
 use crate::api::transaction::Transaction;
 
 /// The largest integer that every binding represents exactly.
@@ -30,6 +31,8 @@ pub struct Migration {
     pub(super) name: String,
     pub(super) work: Work,
     pub(super) keys_off: bool,
+    /// The version of the migration whose down migration this is, to judge by the files' names.
+    pub(super) may_undo: Option<u64>,
 }
 
 impl Migration {
@@ -62,7 +65,7 @@ impl Migration {
     }
 
     fn of(version: u64, name: String, work: Work) -> Migration {
-        Migration { version, name, work, keys_off: false }
+        Migration { version, name, work, keys_off: false, may_undo: None }
     }
 
     /// The SQL's checksum, ignoring a BOM, outer whitespace and CRLF. `None` for a function.
@@ -133,84 +136,4 @@ impl From<&Path> for Migrations {
 
 pub(super) fn invalid_migration(message: impl Into<String>) -> Error {
     Error::new(ErrorCode::ConfigMigration, message)
-}
-
-/// Reads all `.sql` files except hidden ones and other tools' down migrations. Blocks.
-///
-/// # Errors
-/// `Config` if a file is unreadable or has no version, or a subfolder has a migration: skipping it
-/// would hide a mistake.
-fn read_folder(folder: &Path) -> Result<Vec<Migration>> {
-    let mut all = Vec::new();
-    for entry in std::fs::read_dir(folder).map_err(|e| failed(folder, e))? {
-        let entry = entry.map_err(|e| failed(folder, e))?;
-        let path = entry.path();
-        let file = entry.file_name();
-        let file = file.to_string_lossy();
-        if path.is_dir() {
-            refuse_nested(&path, false)?;
-            continue;
-        }
-        let Some(stem) = stem(&file) else { continue };
-        let (version, name) = numbered(stem).ok_or_else(|| {
-            invalid_migration(format!(
-                "{} has no version: name it like 0001_people.sql",
-                path.display()
-            ))
-        })?;
-        let sql = std::fs::read_to_string(&path).map_err(|e| failed(&path, e))?;
-        all.push(Migration::sql(version, name, sql));
-    }
-    Ok(all)
-}
-
-/// Refuses a migration in the subfolder `folder`. It is not applied, because 0.4 skipped it, and
-/// its change may have been made in another way since. Other SQL, such as `seeds/people.sql`, is
-/// no migration unless a folder on the way to it has a version.
-fn refuse_nested(folder: &Path, has_version: bool) -> Result<()> {
-    let starts_with_digit = |name: &str| name.starts_with(|c: char| c.is_ascii_digit());
-    let name = folder.file_name().unwrap_or_default().to_string_lossy();
-    // Only root can read the `lost+found` of a volume.
-    if name.starts_with(['.', '_']) || name == "lost+found" {
-        return Ok(());
-    }
-    let has_version = has_version || starts_with_digit(&name);
-    for entry in std::fs::read_dir(folder).map_err(|e| failed(folder, e))? {
-        let entry = entry.map_err(|e| failed(folder, e))?;
-        let path = entry.path();
-        // Links are not followed here, as they may form a cycle.
-        if entry.file_type().map_err(|e| failed(&path, e))?.is_dir() {
-            refuse_nested(&path, has_version)?;
-        } else if let Some(stem) = stem(&entry.file_name().to_string_lossy().to_lowercase())
-            && stem != "down"
-            && (has_version || starts_with_digit(stem) || matches!(stem, "migration" | "up"))
-        {
-            return Err(invalid_migration(format!(
-                "{} is in a subfolder, where migrations are not read. To apply it, move it into \
-                 the folder itself under a name like 0002_pets.sql, with a higher version than \
-                 any that is applied. If the database has this change already, or should not get \
-                 it, put _ before the subfolder's name",
-                path.display()
-            )));
-        }
-    }
-    Ok(())
-}
-
-fn failed(path: &Path, e: std::io::Error) -> Error {
-    invalid_migration(format!("migrations cannot be read from {}: {e}", path.display()))
-        .with_source(e)
-}
-
-/// The file name without extensions, if the file is a migration.
-fn stem(file: &str) -> Option<&str> {
-    let (stem, ending) = file.rsplit_once('.')?;
-    let is_down = stem.to_ascii_lowercase().ends_with(".down");
-    let counts = ending.eq_ignore_ascii_case("sql") && !file.starts_with('.') && !is_down;
-    counts.then(|| stem.strip_suffix(".up").unwrap_or(stem))
-}
-
-fn numbered(stem: &str) -> Option<(u64, &str)> {
-    let (digits, name) = stem.split_once(['_', '-']).unwrap_or((stem, ""));
-    Some((digits.parse().ok()?, name))
 }

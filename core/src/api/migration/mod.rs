@@ -1,11 +1,14 @@
 //! Migrations: numbered schema changes, each applied once in the cluster.
 //!
-//! [`definition`] loads them, [`history`] finds the pending ones, [`text`] splits their SQL,
-//! [`sections`] leaves out its down sections, and [`run`] applies them. [`databases`] does that for
-//! many databases, and [`migrator`] for the functions of other languages.
+//! [`definition`] loads them from a list or a [`folder`], [`history`] finds the pending ones,
+//! [`text`] splits their SQL, [`sections`] leaves out its down sections, [`directives`] refuses
+//! other tools' conditions, and [`run`] applies them. [`databases`] does that for many databases,
+//! and [`migrator`] for the functions of other languages.
 
 mod databases;
 mod definition;
+mod directives;
+mod folder;
 mod history;
 mod migrator;
 mod run;

@@ -6,6 +6,7 @@
 use quorumlite_base::error::Result;
 
 use super::definition::invalid_migration;
+use super::directives::Directives;
 
 /// The starts of comments, in lower case and without blanks, that are never prose.
 const TOOL_UPS: [&str; 3] = ["--+gooseup", "--+migrateup", "--migrate:up"];
@@ -33,7 +34,10 @@ pub(super) struct Sections {
     current: Section,
     /// The line of the comment that began the current section.
     since: usize,
-    has_up_marker: bool,
+    pub(super) has_up_marker: bool,
+    /// The text has a tool's own marker. To that tool, all other comments are prose.
+    has_tool_marker: bool,
+    directives: Directives,
     has_up_statement: bool,
     has_down_statement: bool,
 }
@@ -42,7 +46,7 @@ impl Sections {
     /// Reads the blanks and comments before a statement or the end. They begin in `line`.
     ///
     /// # Errors
-    /// If a comment hides the rest of the text.
+    /// If a comment hides the rest of the text, or is a directive that cannot be followed.
     pub(super) fn read_gap(&mut self, mut gap: &str, mut line: usize) -> Result<()> {
         // A comment behind a statement is about that statement.
         let mut starts_line = !self.has_up_statement && !self.has_down_statement;
@@ -64,6 +68,15 @@ impl Sections {
                      the file with LF or CRLF line ends"
                 )));
             }
+            if self.current != Section::Down
+                && let Some(directive) = self.directives.unsupported(comment)
+            {
+                return Err(invalid_migration(format!(
+                    "line {line}: {directive} is not supported, and the SQL would run as it is \
+                     written: keep only what should run here, and remove the directive"
+                )));
+            }
+            self.has_tool_marker |= self.directives.is_liquibase || tool_marker(comment).is_some();
             if let Some(section) = self.begun_by(comment, starts_line) {
                 self.has_up_marker |= section == Section::Up;
                 // Nothing in a down section runs, whatever its comments mean.
@@ -119,17 +132,15 @@ impl Sections {
     }
 
     fn begun_by(&self, comment: &str, starts_line: bool) -> Option<Section> {
+        tool_marker(comment).or_else(|| match self.plain_marker(comment, starts_line)? {
+            section if !self.has_tool_marker => Some(section),
+            Section::Down => Some(Section::Unclear),
+            _ => None,
+        })
+    }
+
+    fn plain_marker(&self, comment: &str, starts_line: bool) -> Option<Section> {
         let comment = comment.to_lowercase();
-        let compact: String = comment.split_whitespace().collect();
-        // Any number of dashes may come before a rule such as tern's.
-        let begins_with = |mark: &&str| {
-            compact.starts_with(mark) || mark.starts_with("---") && compact.contains(mark)
-        };
-        if TOOL_UPS.iter().any(begins_with) {
-            return Some(Section::Up);
-        } else if TOOL_DOWNS.iter().any(begins_with) {
-            return Some(Section::Down);
-        }
         let words = comment.split(|c: char| !c.is_alphanumeric());
         let words: Vec<_> = words.filter(|w| !w.is_empty() && !FILLERS.contains(w)).collect();
         let is_down = |word: &str| word == "down" || SYNONYMS_OF_DOWN.contains(&word);
@@ -152,5 +163,29 @@ impl Sections {
             ["up", ..] if is_label("up") && !self.has_up_marker => Some(Section::Up),
             _ => None,
         }
+    }
+}
+
+fn tool_marker(comment: &str) -> Option<Section> {
+    let comment = comment.to_lowercase();
+    let compact: String = comment.split_whitespace().collect();
+    // `-- migrate: download the links` only begins like a marker.
+    let mut words = comment.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+    let direction = words.find(|word| ["up", "down", "undo", "below"].contains(word));
+    let begins_with = |mark: &&str| {
+        // Any number of dashes may come before a rule such as tern's.
+        (compact.starts_with(mark) || mark.starts_with("---") && compact.contains(mark))
+            && direction.is_some_and(|word| mark.ends_with(word))
+    };
+    // Play finds its markers anywhere in a comment.
+    let has_play_marker = |mark: &str| {
+        comment.starts_with("--") && comment.split([' ', '\t', '\r', '-']).any(|word| word == mark)
+    };
+    if TOOL_UPS.iter().any(begins_with) || has_play_marker("!ups") {
+        Some(Section::Up)
+    } else if TOOL_DOWNS.iter().any(begins_with) || has_play_marker("!downs") {
+        Some(Section::Down)
+    } else {
+        None
     }
 }

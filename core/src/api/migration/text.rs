@@ -36,6 +36,7 @@ impl Statements {
         let mut rest = text.trim_start_matches('\u{feff}');
         let mut line = 1;
         let mut sections = Sections::default();
+        let mut is_crlf = false;
         loop {
             let next = after_blanks(rest);
             let gap = &rest[..rest.len() - next.len()];
@@ -46,8 +47,20 @@ impl Statements {
             line += gap.matches('\n').count();
             let sql;
             (sql, rest) = split_first(next);
+            is_crlf = uses_crlf(gap, sql, rest).unwrap_or(is_crlf);
             if sections.includes(sql)? {
-                statements.take(sql, line).map_err(|e| Origin::Line(line).of(e))?;
+                if let Some(twin) = migration.may_undo
+                    && !sections.has_up_marker
+                    && is_removal(sql)
+                {
+                    return Err(invalid_migration(format!(
+                        "line {line}: by its name, this file undoes migration {twin}. If it does, \
+                         end its name with .down.sql, and otherwise begin it with `-- Up`"
+                    )));
+                }
+                // The checksum ignores line ends, so the values must not depend on them.
+                let sql = if is_crlf { sql.replace("\r\n", "\n") } else { sql.to_owned() };
+                statements.take(&sql, line).map_err(|e| Origin::Line(line).of(e))?;
             }
             line += next[..next.len() - rest.len()].matches('\n').count();
         }
@@ -66,6 +79,20 @@ impl Statements {
         }
         Ok(())
     }
+}
+
+/// Whether the lines around `sql` end in CR LF. `None` if there is no line end outside quotes.
+fn uses_crlf(before: &str, sql: &str, rest: &str) -> Option<bool> {
+    let after = &rest[..rest.len() - after_blanks(rest).len()];
+    let unquoted = sql.split(['\'', '"']).next().unwrap_or_default();
+    let (line, _) = [after, unquoted, before].into_iter().find_map(|text| text.split_once('\n'))?;
+    Some(line.ends_with('\r'))
+}
+
+fn is_removal(sql: &str) -> bool {
+    let keyword = first_keyword(sql);
+    let drops = || sql.split_whitespace().any(|word| is_one_of(word, &["DROP"]));
+    is_one_of(keyword, &["DROP", "DELETE"]) || is_one_of(keyword, &["ALTER"]) && drops()
 }
 
 impl Origin {
