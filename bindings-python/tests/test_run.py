@@ -199,6 +199,26 @@ if not db.execute("SELECT * FROM sqlite_schema").fetchall():
     assert "started" not in last.output()
 
 
+def test_one_instance_does_not_rely_on_an_old_poll_of_the_members(machines: list[Machine]) -> None:
+    *others, last = machines
+    hook = "touch held; until [ -e proceed ]; do sleep 0.01; done"
+    for machine in machines:
+        machine.start(
+            IDLE, "--instances", "one" if machine is last else "all", "--on-standby", hook
+        )
+    eventually(lambda: all((machine.folder / "held").exists() for machine in machines))
+    for machine in others:
+        (machine.folder / "proceed").touch()
+    for machine in others:
+        machine.wait_for("started")
+        eventually(machine.is_active)
+    # Its node has polled the others before they began, and does so only every five seconds.
+    (last.folder / "proceed").touch()
+    eventually(lambda: re.search("with --instances all|active:", last.output()))
+    assert "active:" not in last.output()
+    last.wait_for("runs on n1, n2 with --instances all")
+
+
 @pytest.mark.parametrize("is_being_adopted", [False, pytest.param(True, marks=pytest.mark.release)])
 def test_a_replaced_file_is_replicated_before_the_application_moves(
     machines: list[Machine], is_being_adopted: bool

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::args::{Instances, RunArgs};
 use super::held_node::HeldNode;
 use super::instance::{self, End, Kind};
-use super::monitor::{Condition, Monitor};
+use super::monitor::{Condition, Monitor, is_active};
 use super::process::Signals;
 use super::{alarms, say};
 use crate::failure::Failure;
@@ -239,7 +239,22 @@ impl Supervisor<'_> {
                 Some(_) if !self.held.replication.folders.can_activate() => false,
                 Some(_) => may_be_free && now.unfenced.is_empty() && is_target.unwrap_or(is_due),
             };
-            if let Some(name) = lock.filter(|_| may_try && now.outage.is_none())
+            let mut may_try = may_try && now.outage.is_none();
+            // The status has the node's last poll of the members, which may be unfinished or seconds
+            // old. A failover skips this: an earlier holder of the lock has ruled out a mix.
+            if may_try
+                && lock == Some(ACTIVE_LOCK)
+                && self.held.is_member
+                && !now.has_seen_active_node
+            {
+                let members = tokio::select! {
+                    biased;
+                    () = self.signals.stop_requested() => return Ok(None),
+                    members = self.held.node.members() => members.unwrap_or_default(),
+                };
+                may_try = !members.iter().any(|it| it.node_id != now.node_id && is_active(it));
+            }
+            if let Some(name) = lock.filter(|_| may_try)
                 && let Ok(Some(lock)) =
                     supervision::try_lock(&self.held.node, name, LOCK_TIMEOUT).await
             {

@@ -65,6 +65,8 @@ pub struct Condition {
     pub has_leader: bool,
     pub node_id: String,
     pub active_node: Option<String>,
+    /// Some member has been the `active_node` since this `run` began.
+    pub has_seen_active_node: bool,
     pub move_target: Option<String>,
     /// The other members that run the command without a lock.
     pub unfenced: Vec<String>,
@@ -129,6 +131,7 @@ impl Condition {
             has_leader: true,
             node_id: String::new(),
             active_node: None,
+            has_seen_active_node: false,
             move_target: None,
             unfenced: Vec::new(),
             has_standby: false,
@@ -180,6 +183,7 @@ impl Checker {
                 !self.is_member || supervision::catch_up(&self.node, CALL_TIMEOUT).await.is_ok();
         }
         let mut reason = self.check_node(intent, &mut now).await;
+        now.has_seen_active_node = last.has_seen_active_node || now.active_node.is_some();
         // The previous supervisor may have had the file when this one started.
         if let Some(file) = &self.file {
             _ = file.try_lock();
@@ -230,12 +234,12 @@ impl Checker {
             now.node_id = status.node_id.clone();
             now.active_node = status.active_node.clone();
             now.unfenced = others()
-                .filter(|member| member.application.as_deref() == Some("active"))
+                .filter(|member| is_active(member))
                 .map(|member| member.node_id.clone())
                 .filter(|id| Some(id) != status.active_node.as_ref())
                 .collect();
-            let is_active = fence.is_some() && intent.is_serving && self.job_of.is_none();
-            self.attract_leadership(&status, is_active);
+            let runs_here = fence.is_some() && intent.is_serving && self.job_of.is_none();
+            self.attract_leadership(&status, runs_here);
         }
         status.not_serving
     }
@@ -264,6 +268,11 @@ impl Checker {
         let node_id = status.node_id.clone();
         tokio::spawn(async move { node.transfer_leadership(&node_id, Some(pause)).await });
     }
+}
+
+/// Whether `member` runs the application, with or without a lock.
+pub fn is_active(member: &Member) -> bool {
+    member.application.as_deref() == Some("active")
 }
 
 /// Whether `member` could take the application over now.
