@@ -114,6 +114,20 @@ def test_a_change_while_it_is_stopped_stays_and_a_restore_brings_it_back(site: S
     assert (mode(site.data / "a"), mode(site.data / "a/app.db")) == (0o755, 0o640)
 
 
+def test_a_database_of_version_0_3_gets_its_mode_to_the_replicas(members: list[Site]) -> None:
+    first, second, _ = members
+    fixture = Path(__file__).parents[2] / "core/tests/fixtures/0.3.0/app"
+    shutil.copytree(fixture, first.data, dirs_exist_ok=True)
+    (first.data / "notes.db").chmod(0o640)
+    for member in (first, second):
+        del member.variables["QUORUMLITE_PEERS"]
+    second.variables["QUORUMLITE_JOIN"] = first.variables["QUORUMLITE_LISTEN"]
+    first.start()
+    second.start()
+    until_modes(second, {"notes.db": 0o640})
+    assert mode(first.data / "notes.db") == 0o640
+
+
 def test_owners_reach_a_new_member_through_a_snapshot(members: list[Site]) -> None:
     require_root()
     first, second, third = members

@@ -29,6 +29,7 @@ use crate::proto::Permission;
 /// A database is no program, so it loses the setuid and setgid bits.
 const FILE_BITS: u32 = 0o777;
 const FOLDER_BITS: u32 = 0o3777;
+const GROUP_AND_OTHERS: u32 = 0o077;
 const OTHERS_MAY_ENTER: u32 = 0o001;
 
 /// Its methods block.
@@ -113,6 +114,7 @@ impl PermissionKeeper {
         let is_own = || stored_stamp(&paths).is_some_and(|stamp| stamp.inode() == file.identity.1);
         // This is read first, because the log may get the file and its folders at any moment.
         let has_file_record = recorded(name).is_some();
+        let is_old_original = self.predates_start(file) && !may_be_copy(file, entries.get(1));
         let mut changed = Vec::new();
         for entry in entries {
             let wanted = recorded(&entry.key);
@@ -129,14 +131,15 @@ impl PermissionKeeper {
                 Some(Agreement::Changed) => is_source,
                 // The folder's other database was dropped while this one was being created.
                 _ if wanted.is_none() && has_file_record => is_source,
+                // The database is from a version that recorded no permissions.
+                _ if wanted.is_none() && is_old_original => is_source,
                 Some(_) => is_source && !is_unchanged,
                 // The application's machine may have been stopped during the change.
                 None if wanted.is_some() => {
                     self.seen.has_changed(&entry.key, entry.found.describe())
                         && markers::ran_last(self.places.dir())
                 }
-                // The database is from a version that recorded no permissions.
-                None => self.predates_start(file) && markers::ran_last(self.places.dir()),
+                None => false,
             };
             match wanted {
                 Some(wanted) if self.matches(entry.found, &wanted) => {
@@ -339,6 +342,15 @@ impl Found {
             mode: found.mode() & if found.is_dir() { FOLDER_BITS } else { FILE_BITS },
         }
     }
+}
+
+/// Whether `file` in `folder` is as a node creates a replica: private, and under root either root's
+/// or the folder's owner's. Such a file says nothing about the permissions of the original.
+fn may_be_copy(file: Found, folder: Option<&Entry>) -> bool {
+    let has_default_owner = !accounts::is_root()
+        || file.owner == 0
+        || folder.is_some_and(|folder| folder.found.owner == file.owner);
+    file.mode & GROUP_AND_OTHERS == 0 && has_default_owner
 }
 
 /// Whether `opened`, which was at `path`, is the `file` that was at `database`, or contains it.
