@@ -128,6 +128,37 @@ def test_a_database_of_version_0_3_gets_its_mode_to_the_replicas(members: list[S
     assert mode(first.data / "notes.db") == 0o640
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
+def test_the_folders_that_files_creates_get_the_original_modes(members: list[Site]) -> None:
+    first, second, third = sites.start(members)
+    modes = {"var": 0o710, "var/shared": 0o2775, "var/shared/uploads": 0o750}
+    for name, wanted in modes.items():
+        (first.folder / name).mkdir()
+        (first.folder / name).chmod(wanted)
+    (first.folder / "var/shared/uploads/file").write_text("text")
+    # That folder was there before, and may have other uses.
+    (third.folder / "var").mkdir()
+    (third.folder / "var").chmod(0o755)
+    for member in members:
+        member.stop()
+        member.flags[-1] = "one"
+        member.flags += ["--files", "var/shared/uploads"]
+    # A machine remembers what it has created, even if it is stopped before it has the files.
+    second.spawn()
+    third.spawn()
+    eventually((second.folder / "var/shared/uploads").exists)
+    second.stop()
+    second.spawn()
+    first.start()
+
+    def found(site: Site) -> dict[str, int | None]:
+        return {name: mode(site.folder / name) for name in modes}
+
+    eventually(lambda: found(second) == modes)
+    eventually(lambda: found(third) == modes | {"var": 0o755})
+    assert found(first) == modes
+
+
 def test_owners_reach_a_new_member_through_a_snapshot(members: list[Site]) -> None:
     require_root()
     first, second, third = members

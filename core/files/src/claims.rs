@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 
 use quorumlite_base::error::{Error, Result};
-use quorumlite_pages::{FolderLock, is_on_network};
+use quorumlite_pages::{FolderLock, Places, is_on_network};
 
-use crate::directory::{Directory, cannot};
+use crate::above;
+use crate::directory::cannot;
 use crate::index::Identities;
 use crate::selection::{Folder, Selection};
 use crate::stat::Stat;
@@ -26,10 +27,10 @@ impl Claims {
     /// # Errors
     /// `Config` (`CONFIG_INVALID`) if one is shared, or its path leads elsewhere by now; disk errors.
     pub(crate) fn renew(&mut self, selection: &Selection) -> Result<()> {
-        selection.folders.iter().try_for_each(|folder| self.claim(folder))
+        selection.folders.iter().try_for_each(|folder| self.claim(&selection.places, folder))
     }
 
-    fn claim(&mut self, folder: &Folder) -> Result<()> {
+    fn claim(&mut self, places: &Places, folder: &Folder) -> Result<()> {
         let path = &folder.path;
         let refusal =
             |reason: &str| Error::invalid(format!("--files {}: {reason}", folder.given.display()));
@@ -40,7 +41,7 @@ impl Claims {
                 path.display()
             )));
         }
-        let directory = Directory::create(path).map_err(cannot("create", path))?;
+        let directory = above::create_root(places, path)?;
         if self.0.get(&folder.key).is_some_and(|(locked, _)| locked.is_same_file(&directory.stat)) {
             return Ok(());
         }

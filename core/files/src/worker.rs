@@ -11,6 +11,7 @@ use quorumlite_pages::FILES_DATABASE;
 use quorumlite_vfs::{Mount, Options};
 use tokio::sync::oneshot;
 
+use crate::above;
 use crate::capture::{Capture, Root, warn_of_recent_deletions};
 use crate::claims::Claims;
 use crate::database::Database;
@@ -227,6 +228,7 @@ impl Worker {
             && (state.sequence != self.replica.sequence || scans)
         {
             self.claims.renew(&self.replica.selection)?;
+            above::apply(&mut self.replica, database)?;
             let mirror = Mirror::new(&mut self.replica, database, purpose, check_running);
             mirror.run(state, scans).inspect_err(|_| self.replica.unload())?;
         }

@@ -27,6 +27,7 @@ use self::deletions::Deletions;
 pub(crate) use self::deletions::warn_of_recent_deletions;
 pub(crate) use self::root::Root;
 use self::watched::Watched;
+use crate::above;
 use crate::database::Database;
 use crate::events::{Action, Events};
 use crate::notices::Topic;
@@ -217,6 +218,7 @@ impl<'a> Capture<'a> {
         if self.replica.sequence != state.sequence {
             self.replica.load(&database, state)?;
         }
+        above::record(self.replica, &database)?;
         database.commit()?;
 
         let replica = &*self.replica;
