@@ -376,6 +376,9 @@ pub enum Sickness {
     LeaderPackets,
     /// The leader's links are so slow that a commit takes seconds.
     SlowLinks,
+    /// A follower waits for the write lock, and loses the grant with other large packets.
+    // It is not in `ALL`, because its bound needs an otherwise idle cluster.
+    LostGrant,
 }
 
 impl Sickness {

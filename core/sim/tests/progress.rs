@@ -6,8 +6,12 @@ use std::process::Command;
 
 /// Runs a cluster whose only fault is `sickness`.
 fn check(sickness: &str) {
+    check_with(sickness, &[]);
+}
+
+fn check_with(sickness: &str, options: &[&str]) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorumlite-sim"));
-    let output = command.args(["replay", "1", "--only", sickness]).output().unwrap();
+    let output = command.args(["replay", "1", "--only", sickness]).args(options).output().unwrap();
     let trace = String::from_utf8(output.stdout).unwrap();
     let verdict = trace.lines().last().unwrap_or_default();
     assert!(output.status.success() && verdict.contains("sicknesses=1"), "{verdict}");
@@ -16,6 +20,16 @@ fn check(sickness: &str) {
 #[test]
 fn an_idle_leader_whose_disk_hangs_is_replaced_within_five_seconds() {
     check("IdleLeaderDisk");
+}
+
+#[test]
+fn a_lost_grant_of_the_write_lock_delays_the_others_once_and_briefly() {
+    check("LostGrant");
+}
+
+#[test]
+fn a_lost_grant_is_withdrawn_even_if_no_probe_finds_the_fault() {
+    check_with("LostGrant", &["--bug", "IgnoreLostPackets"]);
 }
 
 #[test]

@@ -6,6 +6,11 @@
 //!
 //! The leader delays its answer until it has news. So while the node has leases, the answer to its
 //! latest request causes the next one, which renews them.
+//!
+//! The requests may arrive while the answers do not, as when a grant with commits is too large for
+//! the network. They would then renew a lease that the node cannot use. So a node whose answer is
+//! overdue is **cut off**: it withdraws such leases, and asks again once it has an answer and has
+//! caught up. The leader could not take them back as soon, since its grant may have arrived.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,7 +23,7 @@ use quorumlite_base::sync::Mutex;
 
 use super::inherited::Inheritance;
 use super::lease_table::LeaseTable;
-use super::lock::STALL_TIME;
+use super::lock::{Lock, STALL_TIME};
 use super::locks::Locks;
 use crate::codec;
 use crate::peers::Peers;
@@ -53,8 +58,12 @@ struct Progress {
     sent: u64,
     /// The sequence number of the latest request whose answer was accepted.
     accepted: u64,
-    /// The latest request lists a lease.
+    /// The node had a lease, or waited for one, when it sent the latest request.
     has_leases: bool,
+    /// Since when the node has waited without any answer.
+    waits_since: Option<Instant>,
+    /// An answer was overdue, and none has arrived since.
+    is_cut_off: bool,
 }
 
 /// A request that has ended.
@@ -110,13 +119,19 @@ impl LeaseKeeper {
                 Some(exchange) = in_flight.next() => self.conclude(exchange, &mut progress).await,
                 () = self.locks.leases_changed.notified(), if has_room => true,
                 true = leader.state_changed(), if is_member && has_room => true,
-                () = env::sleep(STALL_TIME), if progress.has_leases => self.tidy(),
+                () = env::sleep(STALL_TIME), if progress.has_leases => {
+                    self.withdraw_if_cut_off(&mut progress) | self.tidy()
+                }
             };
             if must_send {
                 self.tidy();
-                let request = self.request();
+                let mut request = self.request();
                 progress.sent = request.sequence;
                 progress.has_leases = !request.leases.is_empty();
+                progress.waits_since.get_or_insert_with(env::now);
+                if progress.is_cut_off {
+                    request.leases.retain(|lease| lease.status() != LeaseStatus::Waiting);
+                }
                 in_flight.push(self.exchange(request));
             }
         }
@@ -177,6 +192,11 @@ impl LeaseKeeper {
     async fn conclude(&self, exchange: Exchange, progress: &mut Progress) -> bool {
         let Exchange { request, sent_at, response } = exchange;
         let must_renew = request.sequence == progress.sent && progress.has_leases;
+        if request.sequence == progress.sent {
+            progress.waits_since = None;
+        } else if response.is_ok() {
+            progress.waits_since = progress.waits_since.map(|_| env::now());
+        }
         *self.locks.refusal.lock() = match &response {
             Err(error) if error.kind() == ErrorKind::Forbidden && progress.has_leases => {
                 Some(error.clone())
@@ -187,6 +207,11 @@ impl LeaseKeeper {
             Ok(response) if request.sequence > progress.accepted => {
                 progress.accepted = request.sequence;
                 self.accept(&request, &response, sent_at);
+                if std::mem::take(&mut progress.is_cut_off) {
+                    // A node that loses large packets does not catch up, and so loses no more grants.
+                    self.locks.record_missed(response.index);
+                    self.withdraw(Lock::awaits_lease);
+                }
             }
             Err(_) if must_renew => env::sleep(STALL_TIME).await,
             _ => {}
@@ -213,6 +238,32 @@ impl LeaseKeeper {
                 }
             });
         }
+    }
+
+    /// Withdraws the leases that are of no use without an answer, if that is overdue. Returns
+    /// whether there were any.
+    fn withdraw_if_cut_off(&self, progress: &mut Progress) -> bool {
+        if progress.is_cut_off {
+            return self.withdraw(Lock::has_unused_expired_lease);
+        }
+        // This is well above the time for which the leader delays an answer.
+        let patience =
+            self.replica.consensus.timing().write_lease() / 2 + 2 * self.peers.longest_round_trip();
+        progress.is_cut_off =
+            progress.waits_since.is_some_and(|since| env::since(since) >= patience);
+        progress.is_cut_off && self.withdraw(Lock::awaits_lease)
+    }
+
+    /// Gives up the leases of the locks that `matches` selects, and returns whether there were any. The next
+    /// lease has another ID, so a late grant of this one has no effect.
+    fn withdraw(&self, matches: impl Fn(&Lock) -> bool) -> bool {
+        let mut has_withdrawn = false;
+        for lock in self.locks.all().values_mut().filter(|lock| matches(lock)) {
+            self.locks.give_up_lease(lock);
+            self.locks.pass_on(lock);
+            has_withdrawn = true;
+        }
+        has_withdrawn
     }
 
     /// Releases idle leases, and revokes the early locks for which other nodes wait. Returns

@@ -118,6 +118,16 @@ impl Lock {
             .is_some_and(|lease| lease.status != LeaseStatus::Waiting && env::now() < lease.expiry)
     }
 
+    pub(super) fn awaits_lease(&self) -> bool {
+        self.lease.as_ref().is_some_and(|lease| lease.status == LeaseStatus::Waiting)
+    }
+
+    /// Whether the lease has expired, and no transaction or commit could still profit from it.
+    pub(super) fn has_unused_expired_lease(&self) -> bool {
+        let has_expired = self.lease.is_some() && !self.awaits_lease() && !self.has_lease();
+        has_expired && !self.is_held() && !self.pending.has_own()
+    }
+
     /// Whether another node waits for the lease.
     pub(crate) fn is_recalled(&self) -> bool {
         self.lease.as_ref().is_some_and(|lease| lease.status == LeaseStatus::Recalled)

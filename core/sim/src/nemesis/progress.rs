@@ -4,7 +4,7 @@
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-use quorumlite::{SessionOptions, params};
+use quorumlite::{Node, Result, SessionOptions, params};
 
 use super::links::{Direction, limit_packets_during};
 use super::processes::freeze_disks;
@@ -52,6 +52,50 @@ pub fn lose_large_packets(choose: impl Fn() -> usize) {
         // TCP may still be waiting to retransmit.
         sleep(IDLE_TIME);
     }
+}
+
+/// `sick` waits for the write lock, and the grant, which has the last holder's commit, is lost. That
+/// holder must soon have the lock again, and must keep getting it. `sick` commits after the repair.
+pub fn lose_grant(leader: usize, sick: usize) {
+    const HOLD_TIME: Duration = Duration::from_millis(600);
+    const MAX_WAIT: Duration = Duration::from_millis(1500);
+    let sound = world().all().find(|other| ![leader, sick].contains(other)).expect("three voters");
+    let commit = |machine, hold_time| {
+        let result = world().call(machine, BOUND, move |node| commit_row(node, hold_time));
+        require!(matches!(result, Some(Ok(()))), "a commit of {}: {result:?}", name(machine));
+    };
+    commit(sick, Duration::ZERO);
+    sleep(IDLE_TIME);
+    scope(|threads| {
+        limit_packets_during(sick, Direction::Received, 1400, || {
+            threads.spawn(|| {
+                sleep(HOLD_TIME / 2);
+                commit(sick, Duration::ZERO);
+            });
+            let granted = kernel::now() + HOLD_TIME;
+            commit(sound, HOLD_TIME);
+            commit(sound, Duration::ZERO);
+            let waited = kernel::now() - granted;
+            note!("the sound member {} waited {waited:.3?}", name(sound));
+            require!(waited <= MAX_WAIT, "{} could not commit for {waited:.3?}", name(sound));
+            // The stalled connection is replaced meanwhile.
+            while kernel::now() < granted + IDLE_TIME {
+                let began = kernel::now();
+                commit(sound, THINK_TIME);
+                let waited = kernel::now() - began - THINK_TIME;
+                require!(waited <= THINK_TIME, "{} waited again, for {waited:.3?}", name(sound));
+            }
+        });
+    });
+}
+
+/// Keeps the write lock for `hold_time`, and then commits a row that no packet holds.
+async fn commit_row(node: Node, hold_time: Duration) -> Result<()> {
+    let session = node.session(SessionOptions { timeout: Some(BOUND), ..Default::default() })?;
+    session.execute("BEGIN IMMEDIATE", ()).await?;
+    session.execute("REPLACE INTO ballast VALUES (0, ?)", params![rng::bytes(3000)]).await?;
+    tokio::time::sleep(hold_time).await;
+    session.execute("COMMIT", ()).await.map(drop)
 }
 
 fn any_writers() -> Writers {

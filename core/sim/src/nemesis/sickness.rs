@@ -57,6 +57,7 @@ impl Sickness {
             Sickness::IdleLeaderDisk => progress::freeze_idle_leader(leader),
             Sickness::FollowerPackets => progress::lose_large_packets(|| follower),
             Sickness::LeaderPackets => progress::lose_large_packets(|| world().leader()),
+            Sickness::LostGrant => progress::lose_grant(leader, follower),
             Sickness::SlowLinks => progress::commit_over_slow_links(leader, follower),
             Sickness::SuspendedClient => {
                 suspend_client(rng::pick(&[(leader, follower), (follower, leader)]))
