@@ -11,6 +11,7 @@ use crate::codec;
 use crate::handle::not_leader;
 use crate::raft::Consensus;
 use crate::read_leases::Commit;
+use crate::space::Growth;
 use crate::types::{EntryData, TypeConfig, log_id};
 
 impl Consensus {
@@ -44,9 +45,8 @@ impl Consensus {
         self.clock.stamp_us(recorded).max(recorded)
     }
 
-    /// Appends `entry` if this node still leads in `term`, and waits until it has applied it. The
-    /// entry makes the files grow by `growth` bytes. Without growth, it is accepted on a full disk
-    /// too.
+    /// Appends `entry` if this node still leads in `term`, and waits until it has applied it.
+    /// Without `growth`, it is accepted on a full disk too.
     ///
     /// It calls `when_logged` if the entry is in this node's log and not yet applied. Returns the
     /// result if it is a command, unless applying was paused meanwhile.
@@ -57,12 +57,11 @@ impl Consensus {
         &self,
         term: u64,
         entry: EntryData,
-        growth: u64,
+        growth: Growth,
         when_logged: Option<&(dyn Fn() + Sync)>,
     ) -> Result<(Commit, Option<CommandResult>)> {
-        let bytes = growth.max(entry.0.len() as u64);
         let begun = env::now();
-        self.space.admit(&self.database, growth > 0, bytes)?;
+        let bytes = self.space.admit(&self.database, entry.0.len() as u64, growth)?;
         let (responder, mut result) = ProgressResponder::<TypeConfig, _>::complete_only();
         let lost = || Error::closed().with_effect(Effect::Unknown);
         let appended = async {

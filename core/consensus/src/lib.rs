@@ -57,4 +57,5 @@ pub use snapshot::databases::fetch_database;
 pub use snapshot::images::Requester;
 pub use snapshot::receiver::{INCOMING, SEED_FILE};
 pub use snapshot::source::{Source, with_callback};
+pub use space::Growth;
 pub use timing::{READ_LEASE_TIME, READ_LEASE_WAIT, Timing, transfer_time};

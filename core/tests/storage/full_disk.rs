@@ -280,6 +280,42 @@ async fn a_follower_reads_what_it_has_while_a_commit_does_not_fit_also_after_a_r
     close(&nodes).await;
 }
 
+/// Another program fills the disks of both followers, up to `bytes`, and no data can be added.
+async fn leave_followers_free(dir: &Path, leader: &Node, bytes: u64) {
+    let leave_free = |bytes| {
+        for name in ["1/filler", "2/filler"] {
+            let mut filler =
+                fs::File::options().create(true).append(true).open(dir.join(name)).unwrap();
+            std::io::copy(&mut std::io::repeat(1), &mut filler).unwrap_err();
+            filler.set_len(filler.metadata().unwrap().len() - bytes).unwrap();
+        }
+    };
+    leave_free(3 << 20);
+    eventually("the leader knows of the shortage", || async {
+        leader.members().await.unwrap();
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        leader.execute("INSERT INTO t(x) VALUES (zeroblob(5000))", ()).await.err()
+    })
+    .await;
+    leave_free(bytes);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_delete_that_fits_in_the_wals_succeeds_while_no_data_can_be_added() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((_disks, _, nodes)) = cluster(dir.path(), &[200, 128, 128]).await else { return };
+    let sql = "CREATE TABLE large AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 32) \
+               SELECT replace(hex(zeroblob(14000)), '00', 'abcdefg') FROM n";
+    nodes[0].execute(sql, ()).await.unwrap();
+    equal_content(&nodes.iter().collect::<Vec<_>>()).await;
+    leave_followers_free(dir.path(), &nodes[0], 8 << 20).await;
+
+    assert_full(&insert(&nodes[0]).await.unwrap_err());
+    // It overwrites 3 MiB.
+    assert_eq!(nodes[1].execute("DELETE FROM large", ()).await.unwrap().rows_affected, 32);
+    close(&nodes).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vacuum_that_does_not_fit_in_the_wals_of_a_majority_fails_alone() {
     let dir = tempfile::tempdir().unwrap();
@@ -289,21 +325,7 @@ async fn a_vacuum_that_does_not_fit_in_the_wals_of_a_majority_fails_alone() {
                INSERT INTO t(x) SELECT replace(hex(zeroblob(14000)), '00', 'abcdefg') FROM n";
     nodes[0].execute_batch([sql, "CREATE TABLE small AS SELECT 1"]).await.unwrap();
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
-    let free_3_mib =
-        |filler: &fs::File| filler.set_len(filler.metadata().unwrap().len() - (3 << 20)).unwrap();
-    let fillers = ["1/filler", "2/filler"].map(|name| {
-        let mut filler = fs::File::create(dir.path().join(name)).unwrap();
-        std::io::copy(&mut std::io::repeat(1), &mut filler).unwrap_err();
-        free_3_mib(&filler);
-        filler
-    });
-    eventually("the leader knows of the shortage", || async {
-        nodes[0].members().await.unwrap();
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        nodes[0].execute("INSERT INTO t(x) VALUES (zeroblob(5000))", ()).await.err()
-    })
-    .await;
-    fillers.iter().for_each(free_3_mib);
+    leave_followers_free(dir.path(), &nodes[0], 6 << 20).await;
 
     assert_full(&nodes[0].execute("VACUUM", ()).await.unwrap_err());
     assert_eq!(nodes[1].execute("DELETE FROM small", ()).await.unwrap().rows_affected, 1);

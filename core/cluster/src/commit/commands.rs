@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Effect, Result};
-use quorumlite_consensus::{Commit, not_ready};
+use quorumlite_consensus::{Commit, Growth, not_ready};
 use quorumlite_system::leases::LONGEST_NAME;
 use quorumlite_system::proto::{Command, RequestId};
 use quorumlite_system::{Action, CommandResult, stored_error};
@@ -67,7 +67,7 @@ impl Decider {
             _ => {}
         }
         command.timestamp_us = consensus.log_time_us();
-        consensus.append(term, codec::command_to_entry(&command), 0, None).await
+        consensus.append(term, codec::command_to_entry(&command), Growth::default(), None).await
     }
 }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{ConflictCause, Error, Result};
-use quorumlite_consensus::{Commit, not_ready};
+use quorumlite_consensus::{Commit, Growth, not_ready};
 use quorumlite_pages::proto::{Change, Condition, State};
 use quorumlite_system::leases::FENCED_LOCKS;
 use quorumlite_system::proto::{Commits, FeedRecords, Receipt, Receipts};
@@ -25,7 +25,7 @@ use quorumlite_system::{
 use super::UPLOAD_TIME;
 use super::gates::{Entered, Gates, Mode, Subject, Subjects, exclusive};
 use super::records::{Derived, RecordDeriver};
-use super::size_limits::writable_for_wal;
+use super::size_limits::wal_growth;
 use crate::codec;
 use crate::proto::{AppendedCommits, CommitRequest, CommitResponse};
 use crate::replica::Replica;
@@ -139,8 +139,8 @@ impl Decider {
             growth.saturating_sub(first.as_ref().map_or(0, |first| store.staged_bytes(first)));
 
         request.changes.retain(|change| change.state.is_some());
-        let growth =
-            growth.max(writable_for_wal(&self.replica, &request.database, &request.changes));
+        let wal = wal_growth(&self.replica, &request.database, &request.changes);
+        let growth = Growth { file: growth, wal };
         let is_chunk = first.as_ref().is_some_and(|first| first.is_chunk);
         let Derived { records, entered: _records_entered } =
             if is_chunk || request.changes.is_empty() {
@@ -325,7 +325,7 @@ impl Decider {
         request: CommitRequest,
         records: Vec<FeedRecords>,
         term: u64,
-        growth: u64,
+        growth: Growth,
     ) -> Result<Commit> {
         let consensus = &self.replica.consensus;
         let CommitRequest { database, changes, id, conditions, receipts, ends_lease, .. } = request;

@@ -16,7 +16,7 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::random::random_u64;
 use quorumlite_base::sync::Mutex;
 use quorumlite_changes::{Difference, RecordWriter, TableMap};
-use quorumlite_consensus::{not_ready, with_callback};
+use quorumlite_consensus::{Growth, not_ready, with_callback};
 use quorumlite_pages::proto::{CHUNK_BYTES, Change};
 use quorumlite_pages::store::Store;
 use quorumlite_pages::{MAIN, Pages, check_name};
@@ -265,7 +265,10 @@ impl RecordDeriver {
             records,
             ..Default::default()
         };
-        consensus.append(term, codec::commits_to_entry(&commits), 0, None).await.map(drop)
+        consensus
+            .append(term, codec::commits_to_entry(&commits), Growth::default(), None)
+            .await
+            .map(drop)
     }
 }
 

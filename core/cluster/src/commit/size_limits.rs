@@ -16,8 +16,6 @@ use crate::replica::Replica;
 const MEASURE_BYTES: u64 = 256 << 10;
 /// Other commits may have used this much of the leader's free space since it was measured.
 const SPACE_MARGIN_BYTES: u64 = 16 << 20;
-/// A commit may add this much to a WAL whatever the voters report, so that a `DELETE` can make room.
-const UNCHECKED_FRAME_BYTES: u64 = 2 << 20;
 
 impl SizeLimits {
     /// Returns by how many bytes a commit from `base` to `result` makes the database `name` grow.
@@ -43,19 +41,14 @@ impl SizeLimits {
     }
 }
 
-/// The [writable bytes](quorumlite_system::Usage::writable) that a voter must report for `changes` to
-/// fit in the WAL of the existing database `name`. A `VACUUM` adds no page, and may be small in the
-/// log, but if a majority cannot apply it, all databases wait.
-pub(super) fn writable_for_wal(replica: &Replica, name: &str, changes: &[Change]) -> u64 {
+/// The bytes that the voters need for `changes` in the WAL of the existing database `name`.
+pub(super) fn wal_growth(replica: &Replica, name: &str, changes: &[Change]) -> u64 {
     let store = replica.store();
     // `check_space` knows the only node's WAL exactly.
     if replica.has_only_copy() || !store.state(name).exists() {
         return 0;
     }
-    let frames = store.wals().large_frame_bytes(name, changes);
-    // A voter reports at most a third of its free space and its ballast.
-    let largest_ballast = Space { total: u64::MAX, free: 0 }.ballast();
-    frames.saturating_sub(UNCHECKED_FRAME_BYTES).min((frames + largest_ballast) / 3)
+    store.wals().large_frame_bytes(name, changes)
 }
 
 /// Refuses a commit before it is submitted. The leader knows only the space in the data

@@ -67,10 +67,13 @@ async fn compare_space(peers: &Peers) -> Option<u64> {
     let mut others = consensus.membership.voter_ids();
     others.retain(|id| id != consensus.node_id());
     let writable = others.iter().map(|id| peers.answer(id)?.writable_bytes).collect();
+    let free = others.iter().map(|id| peers.answer(id).map_or(0, |answer| answer.free_bytes));
+    let free = free.collect();
 
     let mut voters = consensus.space.voters.lock();
     voters.others = writable;
     let bytes = wanted?;
+    voters.others_free = free;
     voters.polled = Some((env::now(), own));
     (own < bytes && voters.is_shortage_final()).then_some(bytes)
 }

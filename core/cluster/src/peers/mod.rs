@@ -48,6 +48,8 @@ pub(crate) struct PeerHealth {
     pub round_trip: Duration,
     /// How many bytes a write may add there, if known.
     pub writable_bytes: Option<u64>,
+    /// The free space on its disk, or 0 if unknown.
+    pub free_bytes: u64,
     /// How far its clock is ahead of this node's, in microseconds, if reported.
     pub clock_offset_us: Option<i64>,
     /// The version of the library that it runs, if reported.
@@ -188,6 +190,7 @@ impl Peers {
             applied_index: pong.applied_index,
             round_trip,
             writable_bytes: pong.writable_bytes,
+            free_bytes: pong.free_bytes,
             clock_offset_us,
             version,
             impaired: pong.impaired || pong.damaged,
