@@ -18,6 +18,8 @@ use quorumlite_transport::{Build, CallError, Client, ClusterId, Lane, Local, Sec
 use super::TEST_TIMEOUT;
 use crate::{Node, Statement};
 
+const RUN_MS: u64 = 30_000;
+
 /// Claims to be the member `n1` at another address.
 struct Impostor(Option<ClusterId>, Build);
 
@@ -65,7 +67,11 @@ impl Caller {
 
     /// Returns the error code, or "ok".
     async fn execute(&self, write: proto::Write) -> String {
-        let answer = self.call(Method::Execute as u32, request(vec![write])).await;
+        self.execute_within(write, RUN_MS).await
+    }
+
+    async fn execute_within(&self, write: proto::Write, run_ms: u64) -> String {
+        let answer = self.call(Method::Execute as u32, request_within(vec![write], run_ms)).await;
         code(answer.and_then(|body| group_from_proto(codec::decode(body, "results")?)?.remove(0)))
     }
 
@@ -96,13 +102,16 @@ fn with_id(write: proto::Write, change: impl FnOnce(&mut RequestId)) -> proto::W
 }
 
 fn request(writes: Vec<proto::Write>) -> Bytes {
+    request_within(writes, RUN_MS)
+}
+
+fn request_within(writes: Vec<proto::Write>, run_ms: u64) -> Bytes {
     let database = "main".to_owned();
-    let timeout_ms = 30_000;
     codec::encode(&proto::ExecuteRequest {
         writes,
         database,
-        timeout_ms,
-        run_ms: timeout_ms,
+        timeout_ms: RUN_MS,
+        run_ms,
         read_lease: 0,
     })
 }
