@@ -202,6 +202,13 @@ impl Catalog {
         self.segments().any(|(from, o)| from.index < index && !known.contains(&o.name.to))
     }
 
+    /// Whether a segment that begins at `index` or later is out of reach of the last `keep` bases.
+    pub(crate) fn has_loose_start_from(&self, index: u64, keep: usize) -> bool {
+        let gone = self.bases().count().saturating_sub(keep);
+        let (_, reached) = self.follow(self.bases().skip(gone));
+        self.segments().any(|(from, _)| from.index >= index && !reached.contains_key(&from))
+    }
+
     /// Whether a second history ends with a write that the longest one lacks. Members also upload
     /// overlapping parts of one history, but then the shorter part ends with an earlier write.
     pub(crate) fn has_branches(&self) -> bool {

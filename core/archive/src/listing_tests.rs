@@ -135,3 +135,13 @@ async fn a_second_history_that_leaves_the_expired_log_is_not_pruned() {
     let (archive, _) = serve(keys).await;
     assert_eq!(archive.expiring(ID, 5).await.unwrap().surplus(5, 50), Vec::<String>::new());
 }
+
+#[tokio::test]
+async fn a_log_that_only_an_earlier_base_reaches_is_not_pruned() {
+    // A closing member has uploaded past the base at 100, and the next leader has continued there.
+    let steps = [(0, 90), (90, 100), (90, 120), (120, 200)];
+    let mut keys = Vec::from([0, 100, 200].map(base));
+    keys.extend(steps.map(|(from, to)| segment(at(from), at(to))));
+    let (archive, _) = serve(keys).await;
+    assert_eq!(archive.expiring(ID, 3).await.unwrap().surplus(3, 200), Vec::<String>::new());
+}

@@ -110,8 +110,8 @@ impl Archive {
     }
 
     /// What [`Catalog::surplus`] needs: the [tail](Archive::tail), and the log before the last
-    /// `keep` bases. If that log has a loose end, a second history may go on from it in the part
-    /// between, so it lists everything.
+    /// `keep` bases. If that log has a loose end, or the tail a loose start, the part between may
+    /// connect to it, so it lists everything.
     pub async fn expiring(&self, timeline: &str, keep: usize) -> Result<Catalog> {
         let bases = base_points(&self.store.list_before(timeline, 0).await?);
         let start = tail_start(&bases);
@@ -119,7 +119,11 @@ impl Archive {
         let end = oldest_kept.map_or(0, |base| base.index).min(start);
         let mut keys = self.store.list_before(timeline, end).await?;
         keys.extend(self.store.list_from(timeline, start).await?);
-        self.part_or_all(timeline, keys, |part| !part.has_loose_end_before(end)).await
+        let is_enough = |part: &Catalog| {
+            let tail_is_whole = end == start || !part.has_loose_start_from(start, keep);
+            tail_is_whole && !part.has_loose_end_before(end)
+        };
+        self.part_or_all(timeline, keys, is_enough).await
     }
 
     /// The catalog of `keys`, unless it is not enough or the timeline shows an irregularity.
