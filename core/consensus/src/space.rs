@@ -137,7 +137,9 @@ impl SpaceCheck {
     /// See [`VoterSpace::take_free`]. The log must still have room afterwards.
     fn take_free(&self, database: &Database, bytes: u64) -> bool {
         database.usage().disk.is_some_and(|disk| {
-            let needed = bytes + self.in_flight.load(Ordering::Relaxed) + disk.reserve() / 2;
+            // A commit in flight counts with as little as a third of its WAL.
+            let in_flight = 3 * self.in_flight.load(Ordering::Relaxed);
+            let needed = bytes + in_flight + disk.reserve() / 2;
             self.voters.lock().take_free(needed, disk.free)
         })
     }
