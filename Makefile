@@ -305,7 +305,7 @@ files-test: python-build ## Mix commits, file operations and faults under `run` 
 folders-test: python-build ## Mix ordinary files, commits, kills and power cuts under `run --files` (QUORUMLITE_FOLDER_FAULTS=200, QUORUMLITE_FOLDER_SEED=1)
 	export QUORUMLITE_FOLDER_FAULTS=$(or $(QUORUMLITE_FOLDER_FAULTS),200); $(PYTEST) --capture=no tests/test_run_folders_model.py
 
-# Root reaches its files in another way if other users can change their paths (core/base/src/host/exposed.rs).
+# Root reaches its files in another way if other users can change their paths (core/engine/base/src/host/exposed.rs).
 # It then refuses to roll a hot journal back, which one test expects.
 root-test: python-build ## Run the tests of `run` in a folder that other users can change, as root
 	if [ $$(id -u) != 0 ]; then echo "SKIPPED: make root-test (needs root)" | tee -a $${QUORUMLITE_SKIP_LOG:-/dev/null}; exit; fi; \

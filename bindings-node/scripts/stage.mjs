@@ -11,7 +11,7 @@ const ROOT = dirname(PACKAGE);
 export function stageRust(stage) {
   mkdirSync(join(stage, "bindings-node"), { recursive: true });
   const manifest = readFileSync(join(ROOT, "Cargo.toml"), "utf8");
-  const members = 'members = ["bindings-node", "core", "core/cli", "core/extension"]';
+  const members = 'members = ["bindings-node", "core", "core/tool/cli", "core/tool/extension"]';
   const staged = manifest.replace(/^members = \[[^\]]*\]$/m, members);
   if (!staged.includes(members)) throw new Error("Cargo.toml has no line with members = [...]");
   writeFileSync(join(stage, "Cargo.toml"), staged);
@@ -24,7 +24,7 @@ export function stageRust(stage) {
     cpSync(join(PACKAGE, name), join(stage, "bindings-node", name), { recursive: true });
   }
   // Cargo reads the manifest of core/sim/disk, although only tests depend on it.
-  const unneeded = /^core(.cli|.http)?.tests$|^core.sim.(?!disk)|^core.http.console.(?!dist)/;
+  const unneeded = /^core(.tool|.tool.cli|.http)?.tests$|^core.sim.(?!disk)|^core.http.console.(?!dist)/;
   const filter = (path) => !unneeded.test(relative(ROOT, path));
   cpSync(join(ROOT, "core"), join(stage, "core"), { recursive: true, dereference: true, filter });
 }

@@ -28,7 +28,7 @@ from maturin import (  # noqa: F401
     prepare_metadata_for_build_wheel,
 )
 
-CRATE = "core/extension"
+CRATE = "core/tool/extension"
 CARGO_CONFIG = ".cargo/config.toml"
 LIBRARY_SUFFIXES = (".so", ".dylib", ".dll")
 

@@ -452,7 +452,7 @@ def field(number: int, value: bytes | int) -> bytes:
 
 
 class Guest(socket.socket):
-    """Sends requests of core/pages/proto/session.proto that the VFS never would."""
+    """Sends requests of core/engine/pages/proto/session.proto that the VFS never would."""
 
     def __init__(self, site: Site) -> None:
         super().__init__(socket.AF_UNIX)

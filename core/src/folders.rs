@@ -1,4 +1,4 @@
-//! The calls with which `quorumlite-files` replicates ordinary files. They need the node's owner.
+//! The calls with which `quorumlite-folders` replicates ordinary files. They need the node's owner.
 
 use std::sync::Arc;
 

@@ -12,19 +12,19 @@ from rust_syntax import UNIT, RustType
 
 # Enums that are enums in Kotlin and Swift too.
 ENUM_FILES = {
-    "Role": "base/src/role.rs",
-    "Consistency": "base/src/consistency.rs",
-    "Rights": "base/src/token.rs",
+    "Role": "engine/base/src/role.rs",
+    "Consistency": "engine/base/src/consistency.rs",
+    "Rights": "engine/base/src/token.rs",
     "TransactionMode": "src/connection/options.rs",
     "BackupFormat": "src/api/backup/make.rs",
 }
 # Enums that may gain variants, and are therefore strings outside Rust.
-LABEL_FILES = {"EventKind": "base/src/events.rs", "Severity": "cluster/src/check.rs"}
+LABEL_FILES = {"EventKind": "engine/base/src/events.rs", "Severity": "engine/cluster/src/check.rs"}
 # Structs that an application passes to `open`. The first field is required.
 INPUT_FILES = {
-    "Config": "cluster/src/config/mod.rs",
-    "Backups": "archive/src/options.rs",
-    "Restore": "archive/src/options.rs",
+    "Config": "engine/cluster/src/config/mod.rs",
+    "Backups": "engine/archive/src/options.rs",
+    "Restore": "engine/archive/src/options.rs",
 }
 # The options of single calls, each with the fields that only Rust has.
 CALL_FILES = {
@@ -36,17 +36,17 @@ CALL_FILES = {
 }
 # Structs that the core returns.
 OUTPUT_FILES = {
-    "Status": "base/src/status.rs",
-    "Member": "base/src/status.rs",
-    "SnapshotProgress": "base/src/status.rs",
-    "FeedInfo": "base/src/status.rs",
-    "TokenInfo": "base/src/token.rs",
-    "ContentHash": "base/src/status.rs",
-    "MigrationProgress": "base/src/status.rs",
-    "Event": "base/src/events.rs",
-    "CheckReport": "cluster/src/check.rs",
-    "Finding": "cluster/src/check.rs",
-    "Recovery": "cluster/src/recover.rs",
+    "Status": "engine/base/src/status.rs",
+    "Member": "engine/base/src/status.rs",
+    "SnapshotProgress": "engine/base/src/status.rs",
+    "FeedInfo": "engine/base/src/status.rs",
+    "TokenInfo": "engine/base/src/token.rs",
+    "ContentHash": "engine/base/src/status.rs",
+    "MigrationProgress": "engine/base/src/status.rs",
+    "Event": "engine/base/src/events.rs",
+    "CheckReport": "engine/cluster/src/check.rs",
+    "Finding": "engine/cluster/src/check.rs",
+    "Recovery": "engine/cluster/src/recover.rs",
     "ScriptSummary": "src/api/script.rs",
     "BackupSummary": "src/api/backup/make.rs",
     "BackupProgress": "src/api/backup/make.rs",

@@ -10,11 +10,11 @@ from definitions import paragraphs
 from paths import ROOT
 from syntax import children, text
 
-DEFINITION = "core/base/src/error/code.rs"
+DEFINITION = "core/engine/base/src/error/code.rs"
 DOC = "The values of an error's `code`. SQLite's own `SQLITE_...` codes occur as well."
 # The codes of SQLite that have more causes here, and are therefore listed, with their usual kinds.
 SQLITE_KINDS = {"SQLITE_FULL": "Sql", "SQLITE_BUSY": "Busy"}
-SOURCES = ["core/src", "core/*/src", "bindings-*/src", "bindings-python/python"]
+SOURCES = ["core/src", "core/*/src", "core/*/*/src", "bindings-*/src", "bindings-python/python"]
 
 
 @dataclass

@@ -10,7 +10,7 @@ from style import Style, wrap
 STATUS = ["Status", "Member", "SnapshotProgress", "FeedInfo", "TokenInfo"]
 JSON = Copies("#[derive(serde::Serialize)] pub", PLAIN)
 
-# core/cli/src/node_options.rs declares these, because the tool treats them specially.
+# core/tool/cli/src/node_options.rs declares these, because the tool treats them specially.
 OWN_FLAGS = {
     "accepted_secrets",
     "ca",
@@ -176,7 +176,7 @@ def url():
 
 FILES = {
     "core/src/api/driver/generated.rs": url,
-    "core/cli/src/generated.rs": cli,
+    "core/tool/cli/src/generated.rs": cli,
     "core/http/src/cluster/generated.rs": http,
     "core/src/ipc/protocol/status/generated.rs": protocol,
 }

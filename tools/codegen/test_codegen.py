@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-STATUS = "core/base/src/status.rs", "pub struct Status {\n"
-CONFIG = "core/cluster/src/config/mod.rs", "/// # Options\nimpl Config {\n"
+STATUS = "core/engine/base/src/status.rs", "pub struct Status {\n"
+CONFIG = "core/engine/cluster/src/config/mod.rs", "/// # Options\nimpl Config {\n"
 NO_SECTION = "guides/locks.md#naps"
-BUSY_CODES = "core/base/src/error/code.rs", "    Busy {\n"
+BUSY_CODES = "core/engine/base/src/error/code.rs", "    Busy {\n"
 
 
 @pytest.fixture
@@ -130,7 +130,7 @@ def test_a_new_method_reaches_java_and_the_declarations(copy):
     [
         (STATUS, "pub bare: u64,", "`bare` has no doc comment"),
         (STATUS, "/// Odd.\n    pub odd: char,", "`odd` has the type char"),
-        (STATUS, "pub pub", "core/base/src/status.rs:"),
+        (STATUS, "pub pub", "core/engine/base/src/status.rs:"),
         (BUSY_CODES, '/// It naps.\nNaps = "NAPS",', "NAPS needs two paragraphs"),
         (BUSY_CODES, f'/// A.\n///\n/// `docs/{NO_SECTION}`\nA = "A",', f"{NO_SECTION} does not"),
     ],

@@ -37,7 +37,7 @@ DOCUMENTS = [
     "docs/**/*.md",
     "*/README.md",
     "bindings-uniffi/*/README.md",
-    "core/*/README.md",
+    "core/tool/*/README.md",
     "tests/*/README.md",
 ]
 IN_DOCUMENTS = rf"quorumlite(?:-[a-z][a-z0-9]*)*(?:[-_:]|</artifactId>\s*<version>){VERSION}"

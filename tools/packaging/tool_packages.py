@@ -89,7 +89,7 @@ def pack_archive(target, tree, out):
 
 
 def pack_deb(target, tree, out):
-    """Adds the files that only Debian needs. core/cli/Cargo.toml describes the package."""
+    """Adds the files that only Debian needs. core/tool/cli/Cargo.toml describes the package."""
     # So that 1.0.0-rc.1 comes before 1.0.0.
     version = project.version().replace("-", "~")
     maintainer = os.environ.get("DEB_MAINTAINER") or "Quorumlite <team@quorumlite.example>"

@@ -11,13 +11,13 @@ use prost_build::{Config, Module};
 
 /// Each folder, with the package of its messages and the module that other crates find them in.
 const FOLDERS: [(&str, &str, &str); 8] = [
-    ("core/base/proto", ".quorumlite.base", "::quorumlite_base::error"),
-    ("core/transport/proto", ".quorumlite.transport", "::quorumlite_transport"),
-    ("core/pages/proto", ".quorumlite.pages", "::quorumlite_pages::proto"),
-    ("core/system/proto", ".quorumlite.system", "::quorumlite_system::proto"),
-    ("core/archive/proto", ".quorumlite.archive", "::quorumlite_archive::proto"),
-    ("core/consensus/proto", ".quorumlite.consensus", "::quorumlite_consensus::proto"),
-    ("core/cluster/proto", ".quorumlite.cluster", "::quorumlite_cluster::proto"),
+    ("core/engine/base/proto", ".quorumlite.base", "::quorumlite_base::error"),
+    ("core/engine/transport/proto", ".quorumlite.transport", "::quorumlite_transport"),
+    ("core/engine/pages/proto", ".quorumlite.pages", "::quorumlite_pages::proto"),
+    ("core/engine/system/proto", ".quorumlite.system", "::quorumlite_system::proto"),
+    ("core/engine/archive/proto", ".quorumlite.archive", "::quorumlite_archive::proto"),
+    ("core/engine/consensus/proto", ".quorumlite.consensus", "::quorumlite_consensus::proto"),
+    ("core/engine/cluster/proto", ".quorumlite.cluster", "::quorumlite_cluster::proto"),
     ("core/proto", ".quorumlite.ipc", "::quorumlite"),
 ];
 /// Large fields, decoded as slices of the receive buffer instead of copies.

@@ -22,7 +22,7 @@ async fn refused(server: &Server, listing: &str) -> Vec<String> {
 }
 
 /// A name that a new SQLite adds is refused, and fails this test. Review what it does, and add it
-/// either here or to `core/sqlite/src/guards/allow_list.rs`.
+/// either here or to `core/engine/sqlite/src/guards/allow_list.rs`.
 #[tokio::test(flavor = "multi_thread")]
 async fn everything_in_the_bundled_sqlite_is_classified() {
     let server = Server::start().await;
