@@ -14,13 +14,13 @@
 #![allow(missing_docs, reason = "only what `quorumlite` re-exports is public API")]
 #![forbid(unsafe_code)]
 
+mod assembly;
 pub mod backup;
 mod bootstrap;
 pub mod check;
 pub mod codec;
 mod commit;
 pub mod config;
-mod core;
 mod databases;
 mod devices;
 mod directory;
@@ -44,6 +44,7 @@ pub mod webhook;
 mod write_lock;
 mod writes;
 
+pub use assembly::ClusterCore;
 pub use bootstrap::import::check_import_file;
 pub use bootstrap::probe::check_same_cluster;
 pub use commit::{load_receipt, transaction_receipt};
@@ -65,5 +66,3 @@ pub use writes::{
     MAX_COMMAND_BYTES, MAX_GROUP_BYTES, MAX_GROUP_WRITES, MAX_STATEMENTS, Write, Writes,
     check_size, group_from_proto, group_to_proto,
 };
-
-pub use self::core::ClusterCore;
