@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::output::print_result;
-use crate::run::require_database;
+use crate::paths::require_database;
 
 /// Asks the running node in `dir`.
 pub fn adopt(dir: &Path, json: bool) -> Result<(), Failure> {

@@ -53,7 +53,7 @@ Examples:
   quorumlite run --database db.sqlite3 -- python manage.py runserver
   quorumlite run --database data/ --health 0.0.0.0:7002 -- node server.js
   quorumlite run --database app.db --once -- python manage.py migrate")]
-    Run(crate::supervisor::RunArgs),
+    Run(crate::run::RunArgs),
     /// Move the application that `quorumlite run` supervises to another member.
     ///
     /// The active instance is stopped first, and has 30 seconds for that.

@@ -9,7 +9,8 @@ use quorumlite::{Config, Node};
 
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
-use crate::run::{refuse_wrong_path, require_database, threads, unless_interrupted};
+use crate::paths::{refuse_wrong_path, require_database};
+use crate::runtime::{threads, unless_interrupted};
 
 /// An open handle and its runtime.
 pub struct NodeConnection {

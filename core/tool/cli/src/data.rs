@@ -21,7 +21,7 @@ use crate::database::DatabaseArg;
 use crate::failure::{Failure, print_error, print_warning};
 use crate::node_options::NodeOptions;
 use crate::output::{Output, print_result};
-use crate::run::require_database;
+use crate::paths::require_database;
 
 /// The magic bytes of a SQLite file.
 const DATABASE: &[u8] = b"SQLite format 3\0";

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::node_options::NodeOptions;
 use crate::output::print_result;
 use crate::restore::{shown, time};
-use crate::supervisor::running_file::RunningFile;
+use crate::run::running_file::RunningFile;
 
 #[derive(Debug, Args)]
 pub struct FilesArgs {

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::feeds::feed_problem;
-use crate::run::threads;
+use crate::runtime::threads;
 
 /// Succeeds if a node runs in `dir` and can serve writes, or with `can_stop`, if writes would
 /// continue without it. A lost feed, backups that cannot be complete or an expired certificate fail

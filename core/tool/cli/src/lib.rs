@@ -23,7 +23,6 @@ mod feeds;
 mod files;
 mod generated;
 mod health;
-mod hooks;
 mod list;
 mod maintenance;
 mod manual;
@@ -38,11 +37,11 @@ mod paths;
 mod recover;
 mod restore;
 mod run;
+mod runtime;
 mod serve;
 mod shell;
 mod size;
 mod stores;
-mod supervisor;
 #[cfg_attr(windows, path = "system_windows.rs")]
 mod system;
 mod tokens;
@@ -92,10 +91,8 @@ fn dispatch(cli: Cli) -> Result<(), Failure> {
     let json = cli.json;
     match cli.command {
         Command::Shell(shell) => shell::start(shell, json),
-        Command::Run(run) => supervisor::run(run, json),
-        Command::Move { dir, member } => {
-            supervisor::move_command::move_application(&dir, member, json)
-        }
+        Command::Run(args) => run::run(args, json),
+        Command::Move { dir, member } => run::move_command::move_application(&dir, member, json),
         Command::Adopt { dir } => adopt::adopt(&dir, json),
         Command::Reject { dir } => adopt::reject(&dir, json),
         #[cfg(target_os = "linux")]

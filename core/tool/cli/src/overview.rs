@@ -11,7 +11,7 @@ use crate::failure::{Failure, refuse_damage};
 use crate::feeds::{feed_problem, write_feed};
 use crate::generated;
 use crate::output::Output;
-use crate::run::require_database;
+use crate::paths::require_database;
 
 /// Runs `quorumlite status`.
 pub fn status(args: NodeArgs, json: bool) -> Result<(), Failure> {

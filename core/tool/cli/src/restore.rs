@@ -18,7 +18,7 @@ use crate::data::unusable;
 use crate::failure::{DAMAGED, Failure, print_warning};
 use crate::node_options::NodeOptions;
 use crate::output::print_result;
-use crate::run::threads;
+use crate::runtime::threads;
 use crate::stores::StoreOptions;
 
 #[derive(Debug, Args)]

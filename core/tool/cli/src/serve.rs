@@ -15,7 +15,7 @@ use crate::data::print_load_warnings;
 use crate::failure::{Failure, print_error, print_warning};
 use crate::maintenance::Report;
 use crate::output::Output;
-use crate::run::threads;
+use crate::runtime::threads;
 use crate::{discovery, paths, system};
 
 /// Long enough for an operator to start the other nodes by hand.

@@ -37,7 +37,7 @@ use crate::database::require_main;
 use crate::failure::{DAMAGED, Failure, RETRY_LATER};
 use crate::mode::Mode;
 use crate::output::Output;
-use crate::run::require_database;
+use crate::paths::require_database;
 
 /// Effectively no timeout: a standalone node has no other users, and Ctrl-C cancels a statement.
 const STANDALONE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);

@@ -12,6 +12,7 @@ use quorumlite::supervision::{Fence, Instance};
 use super::args::RunArgs;
 use super::command_exit::CommandExit;
 use super::held_node::{Duty, HeldNode};
+use super::hooks;
 use super::leftovers::Leftovers;
 use super::monitor::{Condition, Monitor};
 use super::probe::Prober;
@@ -22,7 +23,6 @@ use super::running_file::RunningFile;
 use super::say;
 use super::writer_rules::WriterRules;
 use crate::failure::unusable;
-use crate::hooks;
 
 /// How long a command may take to stop, when `run` is stopped or the application is moved.
 const STOP_TIME: Duration = Duration::from_secs(30);

@@ -18,11 +18,12 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use super::args::RunArgs;
 use super::command_exit::CommandExit;
 use super::folders::{FolderOptions, Folders};
+use super::hooks;
 use super::options::Variables;
 use super::writer_rules::WriterRules;
 use super::{root, say};
 use crate::failure::unusable;
-use crate::{hooks, paths};
+use crate::paths;
 
 /// The variable that lists places, separated as in `PATH`.
 const DATABASES: &str = "QUORUMLITE_DATABASES";

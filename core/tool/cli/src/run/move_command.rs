@@ -10,7 +10,7 @@ use serde_json::json;
 use super::monitor::is_standby;
 use crate::connect::NodeConnection;
 use crate::failure::Failure;
-use crate::run::require_database;
+use crate::paths::require_database;
 
 /// The old instance has half of this to stop.
 const TIMEOUT: Duration = Duration::from_secs(60);

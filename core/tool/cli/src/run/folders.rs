@@ -11,9 +11,9 @@ use quorumlite_folders::{
 use tokio::task::spawn_blocking;
 
 use super::args::{Instances, RunArgs};
+use super::hooks;
 use super::other_files::OtherFiles;
 use super::say;
-use crate::hooks;
 
 /// The folders of one `run`, which may have none.
 pub struct Folders {

@@ -13,6 +13,7 @@ mod folders;
 #[cfg(feature = "http")]
 mod health_route;
 mod held_node;
+mod hooks;
 mod instance;
 mod job;
 #[cfg_attr(not(target_os = "linux"), path = "no_leftovers.rs")]
@@ -54,7 +55,7 @@ use monitor::Monitor;
 use process::{Signals, exit_code};
 
 use crate::failure::{Failure, print_without_blocking};
-use crate::run::threads;
+use crate::runtime::threads;
 
 /// How long opening may take before `run` says that it is waiting.
 const QUIET_OPEN: Duration = Duration::from_secs(3);

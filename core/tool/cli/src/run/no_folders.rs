@@ -7,7 +7,7 @@ use quorumlite::supervision::Fence;
 use quorumlite::{Error, Node, Result};
 
 use super::args::RunArgs;
-use crate::hooks;
+use super::hooks;
 
 pub struct Folders;
 
