@@ -1,6 +1,8 @@
 //! The tokio [`runtime`] that the language bindings run on. `docs/concepts/embedding.md` describes
 //! how a node affects the threads, signals and files of its host process.
 
+#[doc(hidden)]
+pub use quorumlite_base::env::caller::{ShouldStop, block_on};
 pub use quorumlite_base::env::runtime::{Runtime, runtime};
 #[cfg(unix)]
 #[doc(hidden)]

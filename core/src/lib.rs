@@ -34,6 +34,7 @@
 //! | run a job on one node at a time | [`Node::lock`] |
 //! | back up and restore | [`Database::backup`], [`Database::load`], [`Config::backups`] |
 //! | monitor the cluster | [`Node::status`], [`Node::events`], [`Node::on_statement`] |
+//! | do all that without Tokio | [`blocking::Connection`] |
 //! | test a failover | [`testing::TestCluster`] |
 //!
 //! # Errors and cancellation
@@ -57,6 +58,7 @@
 
 mod api;
 mod backend;
+pub mod blocking;
 mod connection;
 #[doc(hidden)]
 pub mod folders;
@@ -89,6 +91,9 @@ pub use api::pages;
 pub use api::replicate::{replicate, replicate_with};
 pub use api::script::ScriptSummary;
 pub use api::session::{Session, SessionOptions};
+pub use api::sql_handle::Executed;
+#[doc(hidden)]
+pub use api::sql_handle::SqlHandle;
 pub use api::transaction::{Attempts, Transaction};
 pub use api::watch::Watch;
 pub use api::{driver, http, testing};

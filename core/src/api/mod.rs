@@ -19,6 +19,7 @@ pub(crate) mod replicate;
 pub(crate) mod script;
 mod script_keys;
 pub(crate) mod session;
+pub(crate) mod sql_handle;
 pub(crate) mod sql_text;
 pub mod testing;
 pub(crate) mod transaction;

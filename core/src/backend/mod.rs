@@ -1,6 +1,7 @@
 //! [`Backend`]: runs a handle's SQL in this process, and sends the rest of its calls to the node,
 //! which may be in another one.
 
+mod deferred;
 mod outbox;
 mod reads;
 pub(crate) mod statement_hook;
@@ -21,6 +22,7 @@ use quorumlite_system::Fence;
 use quorumlite_vfs::Options;
 use tokio_util::task::TaskTracker;
 
+use self::deferred::Deferred;
 use self::statement_hook::StatementHook;
 use crate::ipc::client::RemoteNode;
 use crate::local::LocalNode;
@@ -69,6 +71,7 @@ pub(crate) struct Sql {
     pub(crate) creates_database: bool,
     /// All databases of the handle share it.
     pub(crate) hook: Arc<StatementHook>,
+    pub(crate) deferred: Arc<Deferred>,
 }
 
 /// Evaluates the same expression for both variants.
@@ -251,6 +254,7 @@ impl Sql {
             consistency: None,
             creates_database: false,
             hook: Arc::default(),
+            deferred: Arc::default(),
         })
     }
 }

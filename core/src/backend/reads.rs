@@ -137,7 +137,8 @@ impl Backend {
         boxed(async move {
             // A task that does nothing but read must let others run.
             tokio::task::coop::consume_budget().await;
-            if let Some(rows) = self.try_query(&statement, &options, false)? {
+            let may_block = env::caller::may_block().await;
+            if let Some(rows) = self.try_query(&statement, &options, may_block)? {
                 return Ok(rows);
             }
             let cancel = self.cancel_with(&options.cancel);

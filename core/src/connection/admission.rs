@@ -27,10 +27,6 @@ pub(crate) enum Intent {
 impl State {
     /// Waits until the call may have a thread. It keeps the result while it has that.
     pub(super) async fn admit(&mut self, intent: Intent) -> Result<Option<Permit>> {
-        // The holder of the write lock must not wait for those who wait for it.
-        if self.has_lock() {
-            return Ok(None);
-        }
         let node = self.node.clone();
         let sql = node.sql();
         let patience = Patience::while_moving(node.timeout(self.options.timeout));

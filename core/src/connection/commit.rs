@@ -86,7 +86,7 @@ impl State {
             {
                 let node = self.node.clone();
                 let deadline = self.node.deadline(self.options.timeout);
-                self.wait(async move { node.resolve(&request, deadline).await })?.ok_or_else(|| {
+                self.wait(Effect::Unknown, async move { node.resolve(&request, deadline).await })?.ok_or_else(|| {
                     let message = "the process that owned the node has stopped during the commit, \
                                    and nothing was applied: run the transaction again";
                     Error::new(ErrorCode::Conflict, message)
@@ -106,8 +106,9 @@ impl State {
         let node = self.node.clone();
         let key = self.key;
         let deadline = self.node.deadline(self.options.timeout);
-        let results =
-            self.wait(async move { node.write_steps(statements, steps, key, deadline).await })?;
+        let results = self.wait(Effect::Unknown, async move {
+            node.write_steps(statements, steps, key, deadline).await
+        })?;
         for (counts, result) in counts.iter().zip(&results) {
             if let Some(counts) = counts {
                 counts.settle(result.rows_affected, result.last_insert_rowid);

@@ -1,12 +1,16 @@
 //! [`SharedConnection`]: the SQLite connection behind a session, a transaction or a stream. It is
 //! in the caller's process, whether or not that owns the node.
 //!
-//! Each call first waits without a thread ([`admission`]), and then runs on one that may block
-//! ([`state`]). A transaction either holds the write lock and commits its pages, or is optimistic and
+//! [`State`] is the connection itself, and its methods block. This module adapts it to callers. Each
+//! call first waits without a thread ([`admission`]). It then runs on the thread of a synchronous
+//! caller, or else on a worker, unless it is short enough for an event loop ([`inline`]).
+//!
+//! A transaction either holds the write lock and commits its pages, or is optimistic and
 //! sends its [`record`] to the leader ([`commit`]).
 
 mod admission;
 mod commit;
+mod inline;
 mod migrating;
 mod options;
 mod record;
@@ -23,8 +27,9 @@ use std::sync::Arc;
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env;
+use quorumlite_base::env::caller;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
+use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::{Limits, Permit};
 
@@ -84,6 +89,15 @@ impl SharedConnection {
         self.0.status.lock().clone()
     }
 
+    /// Why the transaction has ended, if it has failed.
+    pub(crate) fn failure(&self) -> Option<Error> {
+        self.0.status.lock().failure.clone()
+    }
+
+    pub(crate) fn in_transaction(&self) -> bool {
+        self.0.status.lock().in_transaction
+    }
+
     /// Runs `work` on a thread that may block, after the earlier calls.
     pub(crate) async fn call<T: Send + 'static>(
         &self,
@@ -120,9 +134,12 @@ impl SharedConnection {
         let limits = state.limits(&inner.closed);
         let mut abandon = Abandon(Some(limits.cancel.clone()));
         let was_running = state.transaction().is_some() && !limits.cancel.ended();
-        let result = env::blocking(move || {
+        let result = caller::run(move || {
             let _thread = thread;
             let result = work(&mut state, &limits);
+            if caller::has_stopped() {
+                limits.cancel.fail(abandoned());
+            }
             state.end_turn(result.as_ref().err());
             // Nobody receives this result, so the next call must report that the transaction has
             // ended.
@@ -149,6 +166,24 @@ impl SharedConnection {
         work(&mut *self.0.state.try_lock().ok().filter(|_| !self.0.closed.ended())?)
     }
 
+    /// Runs `statement` on the thread of an event loop, if it is short and needs no waiting. On
+    /// `None` it has had no effect.
+    pub(crate) async fn run_inline(
+        &self,
+        statement: &Statement,
+    ) -> Option<Result<TransactionResult>> {
+        if caller::may_block().await {
+            return None;
+        }
+        // A task that only runs such statements must let others run.
+        tokio::task::coop::consume_budget().await;
+        self.try_call(|state| {
+            let result = state.run_inline(statement, &self.0.closed)?;
+            self.0.end_call(state);
+            Some(result)
+        })
+    }
+
     /// Cancels the running call, rolls back, and releases the connection.
     pub(crate) async fn close(&self) {
         self.0.closed.cancel();
@@ -161,6 +196,10 @@ impl SharedConnection {
 impl Inner {
     /// A transaction that cannot begin has failed, so that it does not continue without its start.
     async fn admit(&self, state: &mut State, intent: Intent) -> Result<Option<Permit>> {
+        // The holder of the write lock must not wait for those who wait for it.
+        if state.has_lock() {
+            return Ok(None);
+        }
         let admitted = self.closed.unless(boxed(state.admit(intent))).await;
         if let Err(error) = &admitted
             && !state.is_session()
@@ -174,7 +213,8 @@ impl Inner {
 
     fn end_call(self: &Arc<Self>, state: &mut State) {
         if let Some((cancel, ended)) = state.end_call() {
-            self.node.runtime().spawn(timeouts::watch(Arc::downgrade(&self.state), cancel, ended));
+            let watch = boxed(timeouts::watch(Arc::downgrade(&self.state), cancel, ended.clone()));
+            self.node.sql().deferred.spawn(self.node.runtime(), ended, watch);
         }
         *self.status.lock() = state.status();
     }
@@ -182,12 +222,16 @@ impl Inner {
 
 impl Drop for Abandon {
     fn drop(&mut self) {
-        let message = "a statement of the transaction was cancelled while it ran, which rolled it \
-                       back: begin another one";
         if let Some(cancel) = &self.0 {
-            cancel.fail(Error::new(ErrorCode::Cancelled, message));
+            cancel.fail(abandoned());
         }
     }
+}
+
+fn abandoned() -> Error {
+    let message = "a statement of the transaction was cancelled while it ran, which rolled it back: \
+                   begin another one";
+    Error::new(ErrorCode::Cancelled, message)
 }
 
 /// Whether running the transaction again may succeed.

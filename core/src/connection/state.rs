@@ -4,10 +4,12 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::env::{self, caller};
+use quorumlite_base::error::{Effect, Error, Result};
 use quorumlite_base::settings::ConnectionSettings;
-use quorumlite_sqlite::{Connection, DescriptorPermit, Limits, Pooled, Scope, Turn};
+use quorumlite_sqlite::{
+    Connection, DescriptorPermit, Limits, MAX_RESULT_BYTES, Pooled, Scope, Turn,
+};
 use quorumlite_system::Key;
 
 use super::options::{TransactionMode, TransactionOptions};
@@ -158,13 +160,11 @@ impl State {
     /// The limits of a call that starts now.
     pub(super) fn limits(&self, closed: &Cancel) -> Limits {
         let options = &self.options;
-        let lock_deadline = self.node.deadline(self.options.timeout);
-        let began = self
-            .open
-            .as_ref()
-            .filter(|open| open.expiry.is_none())
-            .map_or_else(env::now, |open| open.began);
-        let own = if options.long_running { env::now() + env::FOREVER } else { lock_deadline };
+        let now = env::now();
+        let lock_deadline = now + self.node.timeout(self.options.timeout);
+        let began =
+            self.open.as_ref().filter(|open| open.expiry.is_none()).map_or(now, |open| open.began);
+        let own = if options.long_running { now + env::FOREVER } else { lock_deadline };
         Limits {
             deadline: own.min(began + options.total_timeout.min(env::FOREVER)),
             lock_deadline,
@@ -174,7 +174,7 @@ impl State {
                 .as_ref()
                 .map_or_else(|| Cancel::child([closed]), |open| open.cancel.clone()),
             is_lossy: matches!(self.purpose, Purpose::Session { is_lossy: true, .. }),
-            ..Limits::none()
+            max_bytes: MAX_RESULT_BYTES,
         }
     }
 
@@ -260,13 +260,17 @@ impl State {
         self.open.as_mut()
     }
 
-    /// Runs `work` on the node's runtime, and waits for it.
+    /// Runs `work` on the node's runtime, and waits for it. It continues if the caller gives up,
+    /// whose error then has `effect`.
     pub(super) fn wait<T: Send + 'static>(
         &self,
+        effect: Effect,
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        let result = env::park_until(self.node.runtime().spawn(work), None, || false);
-        result.ok().and_then(Result::ok).unwrap_or_else(|| Err(Error::interrupted()))
+        match caller::wait(self.node.runtime().spawn(work)) {
+            Some(joined) => joined.unwrap_or_else(|_| Err(Error::interrupted())),
+            None => Err(caller::stopped().with_effect(effect)),
+        }
     }
 
     /// Waits until the files have what a snapshot at `consistency`, or the usual level, must
@@ -285,7 +289,7 @@ impl State {
         }
         let node = self.node.clone();
         let after = self.after;
-        self.wait(async move { node.catch_up(&options, after).await })
+        self.wait(Effect::None, async move { node.catch_up(&options, after).await })
     }
 
     /// Makes the node's later reads include what this connection has seen.

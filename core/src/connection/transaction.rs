@@ -1,7 +1,7 @@
 //! How a connection begins a transaction, takes the write lock, uses savepoints and rolls back.
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_base::statement::Params;
 use quorumlite_sqlite::{Connection, Limits};
 
@@ -25,7 +25,7 @@ impl State {
         }
         if let Some(key) = self.key {
             let node = self.node.clone();
-            self.wait(async move { node.check_key(key).await })?;
+            self.wait(Effect::None, async move { node.check_key(key).await })?;
         }
         let connection = self.connection()?;
         connection.native().set_speculative(is_recorded || is_read_only);

@@ -1,11 +1,13 @@
 //! SQL tests: statements, scripts, sessions, transactions and reads.
 
+mod blocking;
 mod client;
 mod conformance;
 mod deserialize;
 mod dumps;
 mod feeds;
 mod guards;
+mod inline;
 mod large_transactions;
 mod portable_files;
 mod reads;

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::future::Future;
+use std::future::{Future, poll_fn};
+use std::pin::pin;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 
 use tokio::sync::Notify;
 
@@ -168,6 +170,13 @@ impl Cancel {
     /// Runs `work` until it completes or the token is cancelled.
     #[doc(hidden)]
     pub async fn unless<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        // Most work is ready at once, and needs no listener.
+        let mut work = pin!(work);
+        if !self.ended()
+            && let Poll::Ready(result) = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await
+        {
+            return result;
+        }
         let notify = Arc::new(Notify::new());
         let _listening = self.listen({
             let notify = notify.clone();

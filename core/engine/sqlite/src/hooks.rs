@@ -9,7 +9,7 @@ use std::ffi::{CStr, c_char, c_int, c_void};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, caller};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use rusqlite::ffi::{self, sqlite3};
 
@@ -62,6 +62,9 @@ impl CallLimits {
         if self.next_poll.is_some_and(|at| at <= now) {
             self.next_poll = Some(now + POLL_INTERVAL);
             self.cancel.run_check();
+            if caller::check() {
+                return Some(caller::stopped());
+            }
         }
         self.cancel.reason()
     }
@@ -100,7 +103,8 @@ impl Hooks {
         cancel: &Cancel,
         work: impl FnOnce() -> T,
     ) -> T {
-        let next_poll = cancel.has_check().then(|| env::now() + POLL_INTERVAL);
+        let has_check = caller::can_stop() || cancel.has_check();
+        let next_poll = has_check.then(|| env::now() + POLL_INTERVAL);
         self.call.replace(Some(CallLimits {
             deadline,
             lock_deadline,

@@ -35,6 +35,7 @@ mod plain_file;
 mod policy;
 mod pool;
 mod prepared;
+mod program;
 mod settings;
 #[cfg(unix)]
 mod spare_stack;
@@ -47,7 +48,10 @@ mod user_defined;
 pub use access::{Access, Control};
 pub use admission::{Deadline, DescriptorPermit, Patience, Permit, Turn, Turns};
 pub use batch::{Ran, Request, Requirement};
-pub use connection::{Connection, Cursor, Limits, MAX_RESULT_BYTES, Outcome, initialize};
+pub use connection::{
+    Connection, Cursor, INLINE_TIMEOUT, Limits, MAX_INLINE_BYTES, MAX_RESULT_BYTES, Outcome,
+    initialize,
+};
 pub use copy::with_sequences;
 pub use deferred::{Clock, Deferred, InsertedKeys, WrittenRows, failed_dependency};
 pub use error::{database_locked, deferred_violation, locate, sqlite_error, write_in_query};
@@ -57,6 +61,7 @@ pub use per_database::PerDatabase;
 pub use plain_file::prepare_plain_file;
 pub use policy::{Origin, Scope};
 pub use pool::{Pool, Pooled, Read};
+pub use program::Length;
 pub use settings::sqlite_defaults;
 pub use sql::*;
 pub use stack::with_stack;

@@ -17,21 +17,16 @@ use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::MAIN;
 use quorumlite_vfs::{Mount, Options};
-use rusqlite::limits::Limit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::PerDatabase;
 use crate::admission::{DescriptorPermit, Descriptors, Patience, Permit, Queue, Turns};
 use crate::cache::{Cache, Purpose};
-use crate::connection::{Connection, Limits, MAX_RESULT_BYTES};
+use crate::connection::{Connection, INLINE_TIMEOUT, Limits, MAX_INLINE_BYTES, MAX_RESULT_BYTES};
 use crate::policy::{Origin, Scope};
 
 /// A query that has taken at most this long may run on the thread of an event loop next time.
 const QUICK: Duration = Duration::from_micros(200);
-/// It is abandoned there after this time.
-const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
-/// Larger values, in bytes, can make a single instruction slow.
-const MAX_INLINE_BYTES: i32 = 16 << 10;
 /// A query whose connection fails runs at most this often, since it may have no deadline.
 const MAX_ATTEMPTS: u32 = 10;
 /// A query that lacks descriptors pauses for this long, and at most this often unless it is waiting
@@ -252,7 +247,7 @@ impl Pool {
         Ok(self.lend(connection, scope, origin))
     }
 
-    /// Runs `statement` on another thread. Dropping the future cancels it.
+    /// Runs `statement` on a thread that may block. Dropping the future cancels it.
     ///
     /// # Errors
     /// Those of [`Connection::execute`], and `BUSY_LIMIT`.
@@ -292,7 +287,7 @@ impl Pool {
         let pool = self.clone();
         let database = database.to_owned();
         let _on_drop = limits.cancel.on_drop();
-        env::blocking(move || {
+        env::caller::run(move || {
             let mut attempts = 0;
             let mut run = || loop {
                 attempts += 1;
@@ -376,11 +371,10 @@ impl Pool {
         pooled.native().set_shows_pending_writes(!read.confirmed);
         pooled.native().set_may_block(false);
         pooled.native().begin_lazily();
-        let limit_values = |bytes| pooled.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes).ok();
-        let usual = if may_be_slow { None } else { limit_values(MAX_INLINE_BYTES) };
+        let usual = (!may_be_slow).then(|| pooled.limit_values(MAX_INLINE_BYTES));
         let result = self.run(&mut pooled, statement, settings, &limits);
         if let Some(bytes) = usual {
-            _ = pooled.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes);
+            pooled.limit_values(bytes);
         }
         pooled.native().set_may_block(true);
         if !pooled.native().end_lazily() {

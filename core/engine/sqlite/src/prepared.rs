@@ -18,6 +18,7 @@ use crate::access::Access;
 use crate::deferred::PLACEHOLDERS;
 use crate::error::{from_code, last_error};
 use crate::guards::redaction::Redaction;
+use crate::program::Length;
 use crate::sql::{Pragma, begins_with};
 
 /// A function of SQLite that describes a column.
@@ -31,6 +32,15 @@ pub(crate) struct Prepared {
     pub(crate) redaction: Redaction,
     /// The columns, and how often SQLite had compiled the statement again when they were read.
     head: Option<(Rows, c_int)>,
+    pub(crate) facts: Facts,
+}
+
+/// What has been found out about a statement, in one `generation` of the schema.
+#[derive(Default)]
+pub(crate) struct Facts {
+    pub(crate) generation: Option<c_int>,
+    pub(crate) uses_vectors: Option<bool>,
+    pub(crate) length: Option<Length>,
 }
 
 impl Prepared {
@@ -80,6 +90,7 @@ impl Prepared {
                     hides_paths: false,
                 },
                 head: None,
+                facts: Facts::default(),
             })
         }
     }
@@ -187,11 +198,15 @@ impl Prepared {
         unsafe { text(describe(self.handle, column)) }
     }
 
+    /// How often SQLite has compiled it again.
+    pub(crate) fn recompilations(&self) -> c_int {
+        // SAFETY: see the top of the file.
+        unsafe { ffi::sqlite3_stmt_status(self.handle, ffi::SQLITE_STMTSTATUS_REPREPARE, 0) }
+    }
+
     /// `values` under the columns of the last step.
     pub(crate) fn rows(&mut self, values: Vec<Vec<Value>>) -> Rows {
-        // SAFETY: see the top of the file.
-        let compilations =
-            unsafe { ffi::sqlite3_stmt_status(self.handle, ffi::SQLITE_STMTSTATUS_REPREPARE, 0) };
+        let compilations = self.recompilations();
         if self.column_count() == 0 {
             return Rows::default();
         }

@@ -171,6 +171,11 @@ impl Native {
         connection.is_writing() && !connection.is_speculative
     }
 
+    /// Whether the transaction holds the write lock, and no page of its snapshot must be awaited.
+    pub fn needs_no_waiting(&mut self) -> bool {
+        self.has_lock() && !self.connection().has_pending_commits()
+    }
+
     /// Whether another writer waits for the lock that this connection holds.
     pub fn is_lock_wanted(&mut self) -> bool {
         let reply = self.connection().call(Call::IsLockWanted(Empty {}));

@@ -9,6 +9,7 @@ use quorumlite::{
     TransactionMode, TransactionOptions, WriteOptions,
 };
 
+use super::caller::either;
 use crate::invariants::session::Seen;
 use crate::invariants::stays_up;
 use crate::rng;
@@ -100,7 +101,9 @@ impl Client {
         key: Option<String>,
     ) -> Result<ExecuteResult> {
         let options = WriteOptions { timeout: Some(timeout()), key };
-        self.call(statement.sql.clone(), self.node.execute_with(statement, options)).await
+        let node = self.node.clone();
+        let what = statement.sql.clone();
+        self.call(what, either(async move { node.execute_with(statement, options).await })).await
     }
 
     pub async fn write_all(
@@ -109,7 +112,9 @@ impl Client {
         statements: Vec<Statement>,
     ) -> Result<Vec<ExecuteResult>> {
         let options = WriteOptions { timeout: Some(timeout()), key: None };
-        self.call(what, self.node.execute_batch_with(statements, options)).await
+        let node = self.node.clone();
+        self.call(what, either(async move { node.execute_batch_with(statements, options).await }))
+            .await
     }
 
     /// Reads what the cluster has confirmed.

@@ -1,15 +1,17 @@
 //! [`Connection`]: an open transaction, begun through the native API or with SQL in a session.
 
 use quorumlite::{
-    Consistency, ErrorCode, Params, Result, Rows, Session, SessionOptions, Transaction,
-    TransactionMode, TransactionOptions,
+    Consistency, ErrorCode, Params, Result, Rows, Session, SessionOptions, SqlHandle, Statement,
+    Transaction, TransactionMode, TransactionOptions,
 };
 
+use super::caller::either;
 use super::client::{self, Client};
 use crate::rng;
 use crate::trace::require;
 use crate::world::world;
 
+#[derive(Clone)]
 pub enum Connection {
     Native(Transaction),
     /// The session may have both an empty temporary table `scratch` and the function `identity(x)`.
@@ -58,10 +60,9 @@ impl Connection {
     }
 
     pub async fn read(&self, sql: &str) -> Result<Rows> {
-        match self {
-            Connection::Native(transaction) => transaction.query(sql, ()).await,
-            Connection::Sql(session) => Ok(session.execute(sql, ()).await?.rows().clone()),
-        }
+        let handle = self.handle();
+        let statement = sql.into();
+        either(async move { handle.query(statement, Default::default()).await }).await
     }
 
     /// Runs `sql` for each of `rows`. Repeats the call once after `SQLITE_BUSY`, which must have
@@ -79,13 +80,22 @@ impl Connection {
     }
 
     async fn write_once(&self, sql: &str, mut rows: Vec<Params>) -> Result<()> {
-        let result = match (self, rows.len()) {
-            (Connection::Native(transaction), 1) => transaction.execute(sql, rows.remove(0)).await,
-            (Connection::Native(transaction), _) => transaction.execute_many(sql, rows).await,
-            (Connection::Sql(session), 1) => session.execute(sql, rows.remove(0)).await,
-            (Connection::Sql(session), _) => session.execute_many(sql, rows).await,
+        let handle = self.handle();
+        let sql = sql.to_owned();
+        let write = async move {
+            match rows.len() {
+                1 => handle.execute(Statement::new(sql, rows.remove(0)), Default::default()).await,
+                _ => handle.execute_many(sql, rows, Default::default()).await,
+            }
         };
-        result.map(drop)
+        either(write).await.map(drop)
+    }
+
+    fn handle(&self) -> SqlHandle {
+        match self.clone() {
+            Connection::Native(transaction) => SqlHandle::Transaction(transaction),
+            Connection::Sql(session) => SqlHandle::Session(session),
+        }
     }
 
     pub async fn savepoint(&self) -> Result<()> {
@@ -110,9 +120,11 @@ impl Connection {
     }
 
     pub async fn commit(&self) -> Result<()> {
-        match self {
-            Connection::Native(transaction) => transaction.commit().await.map(drop),
-            Connection::Sql(session) => session.execute("COMMIT", ()).await.map(drop),
+        match self.clone() {
+            Connection::Native(tx) => either(async move { tx.commit().await.map(drop) }).await,
+            Connection::Sql(session) => {
+                either(async move { session.execute("COMMIT", ()).await.map(drop) }).await
+            }
         }
     }
 

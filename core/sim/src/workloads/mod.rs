@@ -4,6 +4,7 @@
 
 pub mod ballast;
 mod bank;
+mod caller;
 mod client;
 mod connection;
 pub mod counter;

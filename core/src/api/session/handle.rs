@@ -100,6 +100,9 @@ impl Session {
     }
 
     async fn run_untraced(&self, statement: Statement, streams: bool) -> Result<Streamed> {
+        if let Some(result) = self.connection.run_inline(&statement).await {
+            return result.map(|result| (result, None));
+        }
         // This lets the pool learn which queries are quick enough to run inline.
         if let Some(query) = self.for_pool(&statement) {
             let node = self.connection.node();
@@ -219,9 +222,12 @@ impl Session {
 
     /// `statement` with the session's settings, if it is a query that any connection answers alike.
     fn for_pool(&self, statement: &Statement) -> Option<Statement> {
+        if self.in_transaction() {
+            return None;
+        }
         let status = self.connection.status();
         let node = self.connection.node();
-        let is_own = status.in_transaction || status.has_temporary || status.has_extensions;
+        let is_own = status.has_temporary || status.has_extensions;
         let is_behind = node.position() < self.options.after;
         if is_own
             || is_behind
@@ -255,8 +261,8 @@ impl Session {
     }
 
     /// Adds a function of `arity` arguments, or of any number. If it `is_deterministic`, SQLite may
-    /// reuse its results, and indexes may call it. It runs on the node's threads, and must not use
-    /// this session.
+    /// reuse its results, and indexes may call it. It runs on the thread of the statement, and must
+    /// not use this session.
     ///
     /// ```
     /// # use quorumlite::{Config, Node, Value};
@@ -364,7 +370,7 @@ impl Session {
 
     /// Whether a transaction is open. Some errors end one, such as that of INSERT OR ROLLBACK.
     pub fn in_transaction(&self) -> bool {
-        self.connection.status().in_transaction
+        self.connection.in_transaction()
     }
 
     /// The rowid of this session's last insert, or 0. After BEGIN CONCURRENT, reading it can

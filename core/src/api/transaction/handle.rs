@@ -101,7 +101,11 @@ impl Transaction {
         let trace = self.connection.node().trace(&statement.sql);
         let query = async {
             let statement = only_read(statement)?;
-            Ok(self.call(|state, limits| state.run(statement, limits)).await?.take_rows())
+            let result = match self.connection.run_inline(&statement).await {
+                Some(result) => result,
+                None => self.call(|state, limits| state.run(statement, limits)).await,
+            };
+            Ok(result?.take_rows())
         };
         trace.finish(query.await)
     }
@@ -177,6 +181,9 @@ impl Transaction {
     ) -> Result<TransactionResult> {
         let statement = Statement::new(sql, params);
         let trace = self.connection.node().trace(&statement.sql);
+        if let Some(result) = self.connection.run_inline(&statement).await {
+            return trace.finish(result);
+        }
         let is_change = Verb::of(&statement.sql) == Verb::Change;
         let intent = if is_change { Intent::Write } else { Intent::Read };
         let execute = self.call_to(intent, move |state, limits| {
@@ -352,7 +359,7 @@ impl Transaction {
 
     /// Fails with the reason if the transaction has ended.
     pub(crate) fn check(&self) -> Result<()> {
-        self.connection.status().failure.map_or(Ok(()), Err)
+        self.connection.failure().map_or(Ok(()), Err)
     }
 
     /// Whether it was committed or rolled back by its user.

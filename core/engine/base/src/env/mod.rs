@@ -10,6 +10,7 @@
 
 pub mod acceptor;
 pub mod blocking;
+pub mod caller;
 mod eager;
 #[cfg(target_os = "linux")]
 pub mod guest_socket;

@@ -13,14 +13,14 @@ use std::time::Instant;
 use crate::sync::{Condvar, Mutex};
 
 #[derive(Default)]
-struct Parker {
+pub(super) struct Parker {
     is_woken: Mutex<bool>,
     woken: Condvar,
 }
 
 impl Parker {
     /// Waits until `deadline`, or until there has been a wake since the last call.
-    fn park(&self, deadline: Option<Instant>) {
+    pub(super) fn park(&self, deadline: Option<Instant>) {
         let mut is_woken = self.is_woken.lock();
         if !*is_woken {
             match deadline {

@@ -20,8 +20,9 @@ use tokio_util::task::TaskTracker;
 
 use super::limits::Limits;
 use super::messages::Identified;
-use super::queue::{Answer, Job, Queue};
+use super::queue::{Answer, Job, Queue, WATCH_INTERVAL};
 use super::refusals::Refusals;
+use super::seats::Seats;
 use super::worker::Worker;
 use crate::databases::Databases;
 use crate::peers::Peers;
@@ -35,8 +36,8 @@ const UNIT: usize = 1 << 10;
 /// How long a write counts towards the single writes' share of the descriptors. A slower one may be
 /// waiting for its database's write lock, and must not hold up the other databases.
 const SHARE_TIME: Duration = Duration::from_secs(1);
-/// How often a busy queue is checked for a stuck write, and for the device that uses its lock.
-const WATCH_INTERVAL: Duration = Duration::from_millis(50);
+/// A larger write, in bytes, would not end within its caller's share of time.
+const MAX_SEATED_BYTES: usize = 64 << 10;
 /// How long closing waits for the threads, which may be stuck.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// SQLite recurses over the statement.
@@ -51,6 +52,8 @@ pub(super) struct Attempt {
     pub(super) read_lease: u64,
     /// No other copy of the writes can be on its way.
     pub(super) is_first: bool,
+    /// The deadline of a caller whose thread may run the writes.
+    pub(super) blocks_until: Option<Instant>,
 }
 
 pub(crate) struct Executor {
@@ -59,6 +62,7 @@ pub(crate) struct Executor {
     databases: Arc<Databases>,
     /// By database. It is locked before any of them.
     queues: Mutex<BTreeMap<String, Arc<Queue>>>,
+    seats: Arc<Seats>,
     capacity: PerDatabase<Semaphore>,
     limits: Limits,
     refusals: Arc<Refusals>,
@@ -77,6 +81,7 @@ impl Executor {
             peers: peers.clone(),
             databases: databases.clone(),
             queues: Mutex::default(),
+            seats: Seats::new(replica, databases),
             capacity: PerDatabase::default(),
             limits: Limits::default(),
             refusals: Refusals::new(replica, &databases.decider),
@@ -123,7 +128,7 @@ impl Executor {
         let term = self.databases.decider.current_term().await?;
         let mut answer = match self.check_exists(database).await {
             _ if writes.is_empty() => Answer::default(),
-            Ok(()) => self.enqueue(database, writes.clone(), attempt.deadline).await?,
+            Ok(()) => self.enqueue(database, writes.clone(), attempt).await?,
             Err(error) if check_name(database).is_err() => return Err(error),
             Err(error) => Answer { failure: Some(error), ..Answer::default() },
         };
@@ -202,7 +207,7 @@ impl Executor {
         self: &Arc<Self>,
         database: &str,
         writes: Arc<[Identified]>,
-        deadline: Instant,
+        Attempt { deadline, blocks_until, .. }: Attempt,
     ) -> Result<Answer> {
         let has_time = if env::now() < deadline { Ok(()) } else { Err(timed_out()) };
         // A copy must not wait for what its original holds, or that would seem to have no caller.
@@ -223,7 +228,21 @@ impl Executor {
         let permit = capacity.acquire_many_owned(units as u32).await;
         let permit = permit.map_err(|_| Error::closed())?;
         let (reply, mut answer) = oneshot::channel();
-        let queue = self.push(database, Job::new(writes, deadline, reply, permit))?;
+        let is_small = matches!(&*writes, [only] if only.bytes <= MAX_SEATED_BYTES);
+        let blocks_until = blocks_until.filter(|_| is_small);
+        let mut job = Job::new(writes, deadline, reply, permit, blocks_until.is_some());
+        // If the database has a thread, there are other writers with whom to share a commit.
+        let has_thread = || self.queues.lock().contains_key(database);
+        if let Some(until) = blocks_until
+            && !has_thread()
+            && env::caller::may_block().await
+        {
+            match self.seats.run(database, job, until, &self.threads, &self.closing) {
+                Some(unfinished) => job = unfinished,
+                None => return answer.await.map_err(|_| Error::interrupted()),
+            }
+        }
+        let queue = self.push(database, job)?;
         let share_ends = deadline.min(env::now() + SHARE_TIME);
         let mut answered = env::timeout_at(share_ends, &mut answer).await;
         drop(descriptors);

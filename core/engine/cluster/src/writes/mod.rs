@@ -1,7 +1,10 @@
 //! [`Writes`]: takes SQL and commands to the leader, and applies each exactly once.
 //!
 //! On the leader, the [`executor`] puts the writes of each database into a [`queue`], whose
-//! [`worker`] runs many in one transaction. An error with a log index is final. One without says
+//! [`worker`] runs many in one transaction. A synchronous caller who is alone runs its write itself
+//! ([`seats`]).
+//!
+//! An error with a log index is final. One without says
 //! that this attempt had no effect, which is not enough after an attempt whose outcome is unknown.
 
 mod executor;
@@ -10,6 +13,7 @@ mod messages;
 mod queue;
 mod refusals;
 mod requirements;
+mod seats;
 mod worker;
 
 use std::pin::pin;
@@ -274,6 +278,7 @@ impl Writes {
             deadline: run_until,
             read_lease: self.acknowledger.read_lease.id(),
             is_first: false,
+            blocks_until: None,
         };
         // On the leader, the writes need not be encoded. The router reports a stopped node, and
         // waits for a majority.
@@ -281,7 +286,9 @@ impl Writes {
         if is_leader && self.replica.stopped().is_none() {
             let me = self.replica.node_id();
             let router = &self.acknowledger.router;
-            let attempt = Attempt { is_first: !*unknown, ..attempt };
+            let is_first = !*unknown;
+            let blocks_until = (is_first && env::caller::may_block().await).then_some(deadline);
+            let attempt = Attempt { is_first, blocks_until, ..attempt };
             let executed = pin!(self.executor.execute(database, writes.clone(), attempt));
             match router.unless_replaced(me, "", deadline, executed).await {
                 Some(Ok(Ok(results))) => return Ok(results),
@@ -354,7 +361,8 @@ impl Writes {
         let writes = writes.into_iter().map(Identified::from_proto).collect::<Result<_>>()?;
         let me = self.replica.node_id();
         let router = &self.acknowledger.router;
-        let attempt = Attempt { deadline: deadline(run_ms), read_lease, is_first: false };
+        let attempt =
+            Attempt { deadline: deadline(run_ms), read_lease, is_first: false, blocks_until: None };
         let executed = pin!(self.executor.execute(&database, writes, attempt));
         let executed = router.unless_replaced(me, "", deadline(timeout_ms), executed).await;
         let results = executed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??;

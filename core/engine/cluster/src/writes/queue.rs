@@ -20,6 +20,10 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::messages::{Identified, MAX_GROUP_BYTES, MAX_GROUP_WRITES, limit_result};
 
+/// How often a busy queue is checked for a stuck write, and for the device that uses its lock.
+pub(super) const WATCH_INTERVAL: Duration = Duration::from_millis(50);
+/// After this many jobs in a row that their callers could have run, the thread leaves it to them.
+const LONE_JOBS: usize = 8;
 /// A write that still runs this long after its deadline is stuck in one of SQLite's instructions.
 const STUCK_TIME: Duration = Duration::from_millis(200);
 /// How long a small write runs on while nobody waits for it. A sender whose attempt has timed out
@@ -47,6 +51,8 @@ struct State {
     suspects: Suspects,
     /// The thread waits for this many jobs, or 0.
     wanted: usize,
+    /// How many jobs in a row have come from a synchronous caller, and found the queue empty.
+    lone_jobs: usize,
     watch: Watch,
     is_closed: bool,
 }
@@ -80,6 +86,8 @@ pub(super) struct Job {
     bytes: usize,
     reply: oneshot::Sender<Answer>,
     _permit: OwnedSemaphorePermit,
+    /// Its caller could run it on its own thread.
+    is_synchronous: bool,
 }
 
 /// How a job has ended.
@@ -160,6 +168,7 @@ impl Job {
         deadline: Instant,
         reply: oneshot::Sender<Answer>,
         permit: OwnedSemaphorePermit,
+        is_synchronous: bool,
     ) -> Job {
         Job {
             writes,
@@ -169,6 +178,7 @@ impl Job {
             bytes: 0,
             reply,
             _permit: permit,
+            is_synchronous,
         }
     }
 }
@@ -212,6 +222,8 @@ impl Queue {
     pub(super) fn push(&self, mut job: Job) -> bool {
         let mut state = self.state.lock();
         job.answer.is_copy = state.runs_one_of(&job.writes);
+        let is_lone = job.is_synchronous && state.jobs.is_empty();
+        state.lone_jobs = if is_lone { state.lone_jobs + 1 } else { 0 };
         state.jobs.push_back(job);
         let is_due = state.jobs.len() == state.wanted;
         let is_unwatched = state.watch == Watch::Unwatched;
@@ -221,6 +233,21 @@ impl Queue {
             self.wake.notify_all();
         }
         is_unwatched
+    }
+
+    /// Whether the recent jobs would have been faster without a thread.
+    pub(super) fn has_lone_caller(&self) -> bool {
+        self.state.lock().lone_jobs >= LONE_JOBS
+    }
+
+    /// Removes the only job, between two batches. One that has failed is answered instead.
+    pub(super) fn pop(&self) -> Option<Job> {
+        let mut state = self.state.lock();
+        let ended = state.remove_ended();
+        let job = state.jobs.pop_front();
+        drop(state);
+        send_answers(ended);
+        job
     }
 
     /// Takes the next batch, after each of `waits` in turn. Returns `None` if there is no job then,

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
@@ -52,6 +52,9 @@ const OUTBOX_SHARED_TIME: Duration = Duration::from_secs(2);
 const OUTBOX_ALONE_TIME: Duration = Duration::from_secs(10);
 /// How long a write that only records its error waits for the lock, even after its deadline.
 const VERDICT_TIME: Duration = Duration::from_millis(100);
+/// How long a caller waits for the lock and runs its own write. A slower one starts again on the
+/// database's thread, so that its caller can time out and handle signals.
+const CALLER_TIME: Duration = Duration::from_millis(10);
 
 pub(super) struct Worker<'a> {
     replica: &'a Replica,
@@ -62,6 +65,15 @@ pub(super) struct Worker<'a> {
     generation: u64,
     cancel: Cancel,
     connection: Option<Connection>,
+    /// Present if this is the thread of the write's caller.
+    caller: Option<CallerTime>,
+}
+
+#[derive(Clone, Copy)]
+struct CallerTime {
+    runs_until: Instant,
+    /// For the commit.
+    waits_until: Instant,
 }
 
 impl<'a> Worker<'a> {
@@ -73,7 +85,16 @@ impl<'a> Worker<'a> {
         generation: u64,
         cancel: Cancel,
     ) -> Worker<'a> {
-        Worker { replica, databases, threads, queue, generation, cancel, connection: None }
+        Worker {
+            replica,
+            databases,
+            threads,
+            queue,
+            generation,
+            cancel,
+            connection: None,
+            caller: None,
+        }
     }
 
     /// Returns when the queue is idle, or this thread has been abandoned.
@@ -84,16 +105,7 @@ impl<'a> Worker<'a> {
             let begun = env::now();
             let Some(ending) = self.run_batch(&mut items) else { return };
             let retries = matches!(ending, Ending::Retry(_));
-            match &ending {
-                Ending::Done(_) => {}
-                // The next batch starts afresh, whatever has become of the file and the
-                // transaction.
-                Ending::Fails(error) | Ending::Retry(error) if error.kind() != ErrorKind::Busy => {
-                    self.connection = None
-                }
-                _ => self.roll_back(),
-            }
-            let expected = self.queue.finish(&items, ending);
+            let expected = self.finish(&items, ending);
             let until = env::now() + (env::since(begun) * 3 / 2).min(MAX_LINGER);
             linger = Wait { jobs: expected, until };
             if retries {
@@ -102,6 +114,44 @@ impl<'a> Worker<'a> {
             } else {
                 delay = Duration::ZERO;
             }
+        }
+    }
+
+    /// Runs the queue's only job for its caller, who waits for the commit until `deadline`. The job
+    /// stays in the queue if it needs more than [`CALLER_TIME`] or one attempt.
+    pub(super) fn run_briefly(mut self, deadline: Instant) {
+        let runs_until = env::now() + CALLER_TIME;
+        self.caller = Some(CallerTime { runs_until, waits_until: deadline });
+        while let Some(mut items) = self.queue.take(self.generation, &[]) {
+            let Some(ending) = self.run_batch(&mut items) else { return };
+            self.finish(&items, ending);
+            // A batch that has had to wait for the lock leaves that to the next.
+            if !self.connection.as_ref().is_some_and(Connection::in_transaction) {
+                break;
+            }
+        }
+        self.roll_back();
+        self.leave_connection();
+    }
+
+    /// See [`Queue::finish`].
+    fn finish(&mut self, items: &[Item], ending: Ending) -> usize {
+        match &ending {
+            Ending::Done(_) => {}
+            // The next batch starts afresh, whatever has become of the file and the transaction.
+            Ending::Fails(error) | Ending::Retry(error) if error.kind() != ErrorKind::Busy => {
+                self.connection = None
+            }
+            _ => self.roll_back(),
+        }
+        self.queue.finish(items, ending)
+    }
+
+    /// Leaves the connection to the next worker of the database.
+    fn leave_connection(&mut self) {
+        if let Some(mut connection) = self.connection.take() {
+            connection.native().options().timeout = self.databases.timeout;
+            self.databases.reads.pool.keep_for_single_writes(connection);
         }
     }
 
@@ -114,13 +164,15 @@ impl<'a> Worker<'a> {
             }
             self.roll_back();
         }
-        if self.threads.len() <= MAX_IDLE_THREADS {
+        let is_needless = self.queue.has_lone_caller();
+        if !is_needless && self.threads.len() <= MAX_IDLE_THREADS {
             let first_job = Wait { jobs: 1, until: env::now() + IDLE_TIME };
             return self.queue.take(self.generation, &[linger, first_job]);
         }
-        let items = self.queue.take(self.generation, &[linger]);
-        if let Some(connection) = self.connection.take_if(|_| items.is_none()) {
-            self.databases.reads.pool.keep_for_single_writes(connection);
+        let wait = if is_needless { Wait::none() } else { linger };
+        let items = self.queue.take(self.generation, &[wait]);
+        if items.is_none() {
+            self.leave_connection();
         }
         items
     }
@@ -144,6 +196,14 @@ impl<'a> Worker<'a> {
             Ok(results) => results,
             Err(error) => return Some(ending_of(error)),
         };
+        // The write may only have used up its caller's share of the time.
+        if let [Ran { result: Err(error), .. }] = &results[..]
+            && error.kind() == ErrorKind::Timeout
+            && self.caller.is_some_and(|caller| caller.runs_until < new[0].deadline)
+        {
+            self.roll_back();
+            return Some(Ending::Done(Vec::new()));
+        }
         if let [Ran { result: Err(error), .. }] = &results[..]
             && self.connection.as_ref().is_some_and(|connection| !connection.in_transaction())
         {
@@ -206,6 +266,7 @@ impl<'a> Worker<'a> {
             Ok(connection) => self.connection.insert(connection),
             Err(error) => return Some(Err(error)),
         };
+        let runs_until = self.caller.map(|caller| caller.runs_until);
         let requests = items.iter().map(|item| {
             let write = item.write();
             let statements = if item.verdict.is_some() { &[] } else { &write.statements[..] };
@@ -213,7 +274,7 @@ impl<'a> Worker<'a> {
                 statements,
                 steps: &write.steps,
                 origin: write.origin(),
-                deadline: item.deadline,
+                deadline: runs_until.map_or(item.deadline, |until| until.min(item.deadline)),
                 deferred: write.receipt.outbox.map(|_| &write.deferred),
                 requires: &item.requires,
             }
@@ -249,6 +310,10 @@ impl<'a> Worker<'a> {
             return Ok(Vec::new());
         };
         let (receipts, results) = encode_receipts(items, ran)?;
+        if let Some(caller) = self.caller {
+            let left = caller.waits_until.saturating_duration_since(env::now());
+            connection.native().options().timeout = left.min(self.databases.timeout);
+        }
         let has_outbox_write = items.iter().any(|item| item.write().receipt.outbox.is_some());
         let index = match connection.commit(receipts.into()) {
             Err(_) if InjectedBug::AnswerBeforeCommit.is_active() => {

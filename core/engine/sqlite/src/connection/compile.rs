@@ -18,6 +18,8 @@ use crate::sql::{
 };
 use crate::{memory, settings, stack};
 
+/// It does nothing but compare the schema with the one for which it was compiled.
+pub(super) const SCHEMA_PROBE: &str = "SELECT 1 FROM sqlite_schema WHERE 0";
 /// Longer SQL is not cached.
 const MAX_CACHED_BYTES: usize = 16 << 10;
 
@@ -113,7 +115,7 @@ impl Connection {
 
     /// Makes SQLite read the schema again if another connection has changed it.
     pub(crate) fn check_schema(&self) -> Result<()> {
-        self.sqlite.execute_batch("SELECT 1 FROM sqlite_schema WHERE 0").map_err(convert)
+        self.sqlite.execute_batch(SCHEMA_PROBE).map_err(convert)
     }
 
     /// Whether a statement with `access` depends on a temporary object in a way that compiling does
@@ -128,14 +130,6 @@ impl Connection {
             let exists = |name| this.sqlite.prepare_cached(sql)?.exists([name]);
             access.triggers.iter().chain(&access.tables).any(|name| exists(name) != Ok(false))
         })
-    }
-
-    /// Whether `sql` uses a table of sqlite-vec, which keeps a part of a row that it has refused.
-    pub fn uses_vectors(&mut self, sql: &str, limits: &Limits) -> bool {
-        let Ok(access) = self.access(sql, limits) else { return false };
-        let has_vectors =
-            |table: &String| vector_tables::is_vector_table(&self.sqlite, "main", table);
-        access.tables.iter().any(has_vectors)
     }
 
     /// Finds what SQL from the network may not use, which the authorizer refuses from then on.

@@ -1,6 +1,6 @@
 //! [`Limits`]: the time and the memory that one call may take.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
@@ -9,6 +9,10 @@ use crate::admission::Deadline;
 
 /// The default limit on the memory of a result, in bytes.
 pub const MAX_RESULT_BYTES: usize = 64 << 20;
+/// A query on the thread of an event loop is abandoned after this time.
+pub const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
+/// The limit on a value there, in bytes. Larger ones can make a single instruction slow.
+pub const MAX_INLINE_BYTES: usize = 16 << 10;
 
 /// The bounds of one call.
 #[derive(Clone)]

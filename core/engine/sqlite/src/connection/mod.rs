@@ -2,6 +2,7 @@
 
 mod compile;
 mod execute;
+mod facts;
 mod limits;
 mod usage;
 
@@ -26,7 +27,7 @@ use rusqlite::{OpenFlags, ffi};
 
 use self::compile::Cached;
 pub use self::execute::{Cursor, Outcome};
-pub use self::limits::{Limits, MAX_RESULT_BYTES};
+pub use self::limits::{INLINE_TIMEOUT, Limits, MAX_INLINE_BYTES, MAX_RESULT_BYTES};
 use self::usage::Compiled;
 pub(crate) use self::usage::Memory;
 use crate::error::{convert, too_much_memory};
@@ -46,6 +47,8 @@ const CACHED_STATEMENTS: usize = 256;
 /// All methods may block, but dropping does not. The fields are dropped in this order.
 pub struct Connection {
     statements: LruCache<String, Cached, FixedState>,
+    /// Tells when the schema has changed: see [`facts`].
+    probe: Option<Prepared>,
     cursors: BTreeMap<Cursor, Prepared>,
     cursor_count: u64,
     compiled: Compiled,
@@ -159,6 +162,7 @@ impl Connection {
             .map_err(convert)?;
         let mut connection = Connection {
             statements: LruCache::with_hasher(CACHED_STATEMENTS, FixedState::default()),
+            probe: None,
             cursors: BTreeMap::new(),
             cursor_count: 0,
             compiled: Compiled::default(),
@@ -201,6 +205,14 @@ impl Connection {
         // Neither call can fail with these arguments.
         _ = self.sqlite.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, new.is_defensive());
         _ = self.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, max_length);
+    }
+
+    /// Sets the limit on a value or a row, in bytes, and returns the previous one.
+    pub fn limit_values(&mut self, bytes: usize) -> usize {
+        let bytes = i32::try_from(bytes).unwrap_or(i32::MAX);
+        // Only a negative limit is an error.
+        let previous = self.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, bytes).unwrap_or(i32::MAX);
+        previous as usize
     }
 
     /// Runs `work` without the rules, for statements of our own.

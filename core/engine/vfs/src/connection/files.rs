@@ -67,7 +67,9 @@ impl Connection {
     fn open_files(&mut self, is_damaged: bool) -> Result<()> {
         self.files = None;
         self.snapshot.close_files();
+        self.has_unreported_damage |= is_damaged;
         self.client.check_may_block()?;
+        let is_damaged = std::mem::take(&mut self.has_unreported_damage);
         let reserve = || budget::reserve(OPENING_DESCRIPTORS, self.options.timeout);
         let _reservation = self.is_private.then(reserve).transpose()?;
         let spare = if is_damaged { None } else { self.take_spare() };

@@ -55,6 +55,8 @@ pub(crate) struct Connection {
     _link: Option<Arc<()>>,
     /// See [`quorumlite_pages::Places::is_private`].
     is_private: bool,
+    /// It has read a damaged page when it was not allowed to wait, and must tell the node.
+    has_unreported_damage: bool,
 
     // What the application or the native API has chosen.
     pub(crate) options: Options,
@@ -153,6 +155,7 @@ impl Connection {
             access: Access::Write,
             is_speculative: false,
             shows_pending_writes: true,
+            has_unreported_damage: false,
             must_exist: is_private && name != quorumlite_pages::FILES_DATABASE,
             runs_single_writes: false,
             interruption: None,

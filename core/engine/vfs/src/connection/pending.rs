@@ -17,6 +17,11 @@ use crate::client::is_node_gone;
 use crate::resume::resume;
 
 impl Connection {
+    /// Whether reading a page may have to wait for the outcome of a pending commit.
+    pub(crate) fn has_pending_commits(&self) -> bool {
+        self.snapshot.has_unsettled()
+    }
+
     /// Call this before SQLite gets a page that a pending commit has changed.
     pub(super) fn allow_pending_page(&mut self) -> Result<()> {
         if self.runs_single_writes {

@@ -1,0 +1,58 @@
+//! [`Deferred`]: starts tasks that most often turn out to be needless.
+//!
+//! Each transaction has a task that enforces its timeouts. Starting that wakes another thread, which
+//! costs more than a short transaction.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::boxed::Boxed;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::{self, Spawner};
+use quorumlite_base::sync::Mutex;
+
+/// The longest delay of a task.
+const DELAY: Duration = Duration::from_millis(5);
+
+/// Holds the waiting tasks, or `None` while nothing would start them.
+#[derive(Default)]
+pub(crate) struct Deferred(Mutex<Option<Vec<Task>>>);
+
+struct Task {
+    needless: Cancel,
+    work: Boxed<'static, ()>,
+}
+
+impl Deferred {
+    /// Starts `work` on `runtime` soon, unless it is `needless` by then.
+    pub(crate) fn spawn(
+        self: &Arc<Self>,
+        runtime: &Spawner,
+        needless: Cancel,
+        work: Boxed<'static, ()>,
+    ) {
+        let mut tasks = self.0.lock();
+        let is_first = tasks.is_none();
+        tasks.get_or_insert_default().push(Task { needless, work });
+        drop(tasks);
+        if is_first {
+            runtime.spawn(self.clone().start_waiting());
+        }
+    }
+
+    async fn start_waiting(self: Arc<Self>) {
+        loop {
+            env::sleep(DELAY).await;
+            let Some(tasks) = self.take() else { return };
+            for task in tasks.into_iter().filter(|task| !task.needless.ended()) {
+                env::spawn(task.work);
+            }
+        }
+    }
+
+    fn take(&self) -> Option<Vec<Task>> {
+        let mut tasks = self.0.lock();
+        tasks.take_if(|tasks| tasks.is_empty());
+        tasks.as_mut().map(std::mem::take)
+    }
+}

@@ -1,0 +1,128 @@
+//! The blocking API: its SQL runs on the caller's thread, and keeps the guarantees of the other.
+
+use std::cell::Cell;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
+use quorumlite::blocking::Connection;
+use quorumlite::host::block_on;
+use quorumlite::{
+    Config, ErrorCode, ErrorKind, SessionOptions, Statement, Value, WriteOptions, params,
+};
+
+use crate::support::TEST_TIMEOUT;
+
+const INSERT: &str = "INSERT INTO t(v) VALUES (?)";
+const NUMBERS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
+
+fn open() -> (tempfile::TempDir, Connection) {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Connection::open(Config::new(dir.path()).timeout(TEST_TIMEOUT)).unwrap();
+    db.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)", ()).unwrap();
+    (dir, db)
+}
+
+fn count(db: &Connection) -> i64 {
+    db.query_value("SELECT count(*) FROM t", ()).unwrap().unwrap()
+}
+
+#[test]
+fn a_program_without_tokio_has_transactions_sessions_and_streams() {
+    let (dir, db) = open();
+    let rows = (0..2500).map(|v| params![v]).collect();
+    assert_eq!(db.execute_many(INSERT, rows).unwrap().rows_affected(), 2500);
+    let failed = db.transaction(|tx| {
+        tx.execute("DELETE FROM t WHERE v > 0", ())?;
+        assert_eq!(count(tx), 1);
+        let outside = db.execute(INSERT, params![-1]).unwrap_err();
+        assert_eq!(outside.code(), ErrorCode::ConfigDeadlock);
+        assert_eq!(tx.transaction(|_| Ok(())).unwrap_err().code(), ErrorCode::ConfigInvalid);
+        tx.execute(INSERT, params![0])
+    });
+    assert_eq!(failed.unwrap_err().kind(), ErrorKind::Constraint);
+
+    let session = db.session(SessionOptions::default()).unwrap();
+    session.execute("BEGIN", ()).unwrap();
+    assert_eq!(session.execute(INSERT, params!["new"]).unwrap().last_insert_rowid(), 2501);
+    let streamed = |db: &Connection| -> usize {
+        db.query_stream("SELECT * FROM t", ()).unwrap().map(|rows| rows.unwrap().len()).sum()
+    };
+    assert_eq!((streamed(&db), streamed(&session)), (2500, 2501));
+    session.execute("COMMIT", ()).unwrap();
+
+    drop((session, db));
+    let reopened = Connection::open(Config::new(dir.path())).unwrap();
+    assert!(reopened.node().is_owner());
+    assert_eq!(count(&reopened), 2501);
+}
+
+#[test]
+fn sql_runs_on_the_thread_that_calls() {
+    let (_dir, db) = open();
+    let session = db.node().session(SessionOptions::default()).unwrap();
+    let (sender, threads) = mpsc::channel();
+    let report = move |_| Ok(Value::from(sender.send(thread::current().id()).is_ok()));
+    db.wait(session.create_function("report", Some(0), false, report)).unwrap();
+    for sql in ["SELECT report()", "INSERT INTO t(v) VALUES (report())"] {
+        db.wait(session.execute(sql, ())).unwrap();
+        assert_eq!(threads.try_recv().unwrap(), thread::current().id(), "{sql}");
+    }
+}
+
+#[test]
+fn single_writes_keep_their_receipts_and_errors() {
+    let (_dir, db) = open();
+    for v in 0..30 {
+        let options = WriteOptions { key: Some(format!("key-{v}")), timeout: None };
+        let write = || db.execute_with(Statement::new(INSERT, params![v]), options.clone());
+        assert_eq!(write().unwrap().last_insert_rowid(), v + 1);
+        assert_eq!(write().unwrap().last_insert_rowid(), v + 1);
+        assert_eq!(db.execute(INSERT, params![v]).unwrap_err().kind(), ErrorKind::Constraint);
+    }
+    assert_eq!(count(&db), 30);
+}
+
+#[test]
+fn concurrent_single_writes_share_commits() {
+    let (_dir, db) = open();
+    let first = db.node().status().unwrap().applied_index;
+    thread::scope(|scope| {
+        for writer in 0..16 {
+            let db = &db;
+            scope.spawn(move || {
+                (0..20).for_each(|v| _ = db.execute(INSERT, params![writer * 20 + v]).unwrap());
+            });
+        }
+    });
+    assert_eq!(count(&db), 320);
+    assert!(db.node().status().unwrap().applied_index - first < 320);
+}
+
+#[test]
+fn a_slow_single_write_is_applied_once_and_an_endless_one_times_out() {
+    let (_dir, db) = open();
+    let slow =
+        format!("{NUMBERS} INSERT INTO t(v) SELECT max(i) FROM (SELECT i FROM n LIMIT 1000000)");
+    assert_eq!(db.execute(slow, ()).unwrap().rows_affected(), 1);
+    let endless = format!("{NUMBERS} INSERT INTO t(v) SELECT max(i) FROM n");
+    let options = WriteOptions { key: None, timeout: Some(Duration::from_millis(300)) };
+    let error = db.execute_with(endless.as_str().into(), options).unwrap_err();
+    assert!(matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Busy), "{error}");
+    db.execute(INSERT, params!["after"]).unwrap();
+    assert_eq!(count(&db), 2);
+}
+
+#[test]
+fn a_caller_that_gives_up_ends_its_statement_and_its_transaction() {
+    thread_local!(static CHECKS: Cell<u32> = const { Cell::new(0) });
+    let at_second_check = || CHECKS.replace(CHECKS.get() + 1) >= 1;
+    let (_dir, db) = open();
+    let tx = db.node().begin(Default::default()).unwrap();
+    db.wait(tx.execute(INSERT, params![1])).unwrap();
+    let endless = tx.query(format!("{NUMBERS} SELECT max(i) FROM n"), ());
+    let stopped = db.wait(async { block_on(endless, Some(at_second_check)) });
+    assert_eq!(stopped.unwrap().unwrap_err().code(), ErrorCode::Cancelled);
+    assert_eq!(db.wait(tx.commit()).unwrap_err().code(), ErrorCode::Cancelled);
+    assert_eq!(count(&db), 0);
+}
