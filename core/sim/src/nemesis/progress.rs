@@ -59,6 +59,8 @@ pub fn lose_large_packets(choose: impl Fn() -> usize) {
 pub fn lose_grant(leader: usize, sick: usize) {
     const HOLD_TIME: Duration = Duration::from_millis(600);
     const MAX_WAIT: Duration = Duration::from_millis(1500);
+    // A commit may wait for the end of the read lease of `sick`.
+    const MAX_LATER_WAIT: Duration = Duration::from_millis(700);
     let sound = world().all().find(|other| ![leader, sick].contains(other)).expect("three voters");
     let commit = |machine, hold_time| {
         let result = world().call(machine, BOUND, move |node| commit_row(node, hold_time));
@@ -70,7 +72,7 @@ pub fn lose_grant(leader: usize, sick: usize) {
         limit_packets_during(sick, Direction::Received, 1400, || {
             threads.spawn(|| {
                 sleep(HOLD_TIME / 2);
-                commit(sick, Duration::ZERO);
+                world().call(sick, BOUND, |node| commit_row(node, Duration::ZERO));
             });
             let granted = kernel::now() + HOLD_TIME;
             commit(sound, HOLD_TIME);
@@ -83,10 +85,16 @@ pub fn lose_grant(leader: usize, sick: usize) {
                 let began = kernel::now();
                 commit(sound, THINK_TIME);
                 let waited = kernel::now() - began - THINK_TIME;
-                require!(waited <= THINK_TIME, "{} waited again, for {waited:.3?}", name(sound));
+                require!(
+                    waited <= MAX_LATER_WAIT,
+                    "{} waited again, for {waited:.3?}",
+                    name(sound)
+                );
             }
         });
     });
+    require!(world().wait_until(BOUND, || !has_problems()), "a problem outlasts its cause");
+    commit(sick, Duration::ZERO);
 }
 
 /// Keeps the write lock for `hold_time`, and then commits a row that no packet holds.
