@@ -297,7 +297,12 @@ async fn leave_followers_free(dir: &Path, leader: &Node, bytes: u64) {
         leader.execute("INSERT INTO t(x) VALUES (zeroblob(5000))", ()).await.err()
     })
     .await;
-    leave_free(bytes);
+    // The nodes take some of the space when it first returns.
+    for _ in 0..2 {
+        leave_free(bytes);
+        // For so long, the leader may refuse a write by its last poll.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -305,13 +310,13 @@ async fn a_large_delete_that_fits_in_the_wals_succeeds_while_no_data_can_be_adde
     let dir = tempfile::tempdir().unwrap();
     let Some((_disks, _, nodes)) = cluster(dir.path(), &[200, 128, 128]).await else { return };
     let sql = "CREATE TABLE large AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 32) \
-               SELECT replace(hex(zeroblob(14000)), '00', 'abcdefg') FROM n";
+               SELECT zeroblob(98000) FROM n";
     nodes[0].execute(sql, ()).await.unwrap();
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
     leave_followers_free(dir.path(), &nodes[0], 8 << 20).await;
 
     assert_full(&insert(&nodes[0]).await.unwrap_err());
-    // It overwrites 3 MiB.
+    // It changes a few bytes in each of 3 MiB of pages, and so is small in the log.
     assert_eq!(nodes[1].execute("DELETE FROM large", ()).await.unwrap().rows_affected, 32);
     close(&nodes).await;
 }
