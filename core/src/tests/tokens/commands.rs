@@ -167,7 +167,9 @@ async fn a_copy_of_the_running_write_is_admitted_although_the_token_has_used_its
     let (_dir, node, token) = start().await;
     let device = Caller::new(&node, &token);
     // This uses most of the share, so that the next write has used it up long before its timeout.
-    assert_eq!(device.execute_within(command(&[ENDLESS.into()]), 5000).await, "TIMEOUT");
+    for _ in 0..5 {
+        assert_eq!(device.execute_within(command(&[ENDLESS.into()]), 1000).await, "TIMEOUT");
+    }
 
     let original = command(&[ENDLESS.into()]);
     let copy = async {
