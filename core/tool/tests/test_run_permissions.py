@@ -116,7 +116,7 @@ def test_a_change_while_it_is_stopped_stays_and_a_restore_brings_it_back(site: S
 
 def test_a_database_of_version_0_3_gets_its_mode_to_the_replicas(members: list[Site]) -> None:
     first, second, _ = members
-    fixture = Path(__file__).parents[2] / "core/tests/fixtures/0.3.0/app"
+    fixture = Path(__file__).parents[3] / "core/tests/fixtures/0.3.0/app"
     shutil.copytree(fixture, first.data, dirs_exist_ok=True)
     (first.data / "notes.db").chmod(0o640)
     for member in (first, second):

@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from conftest import HANG
+from harness import HANG
 
 NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
 EXTENSIONS = "subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth,clientAuth\n"

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from conftest import HANG, find_free_port
+from harness import HANG, find_free_port
 
 TOOL = [sys.executable, "-m", "quorumlite"]
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import quorumlite
-from conftest import HANG
+from harness import HANG
 from machines import TOOL
 from skips import skip_without
 

@@ -5,9 +5,9 @@ import signal
 import sys
 
 import pytest
-from conftest import HANG
 from deployments import Deployment, Member
 from folders import describe, fail_over
+from harness import HANG
 from sites import RemoteError
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")

@@ -6,7 +6,7 @@ import signal
 import sys
 
 import pytest
-from conftest import HANG, find_free_port
+from harness import HANG, find_free_port
 from machines import Machine, eventually, find_active, is_alive
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux tracks descendants")

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 from authority import Authority
-from conftest import HANG, find_free_port
+from harness import HANG, find_free_port
 from machines import HTTP, TOOL, eventually
 from skips import require_root, skip_without
 

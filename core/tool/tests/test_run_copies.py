@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import HANG
 from deployments import PRELUDE, Deployment, Member, rows_in
+from harness import HANG
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals")
 

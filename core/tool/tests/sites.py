@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from conftest import HANG, find_free_port
+from harness import HANG, find_free_port
 from machines import TOOL, eventually
 
 AGENT = """

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from conftest import HANG, find_free_port
+from harness import HANG, find_free_port
 from machines import TOOL, eventually
 from sites import Site
 

@@ -9,8 +9,8 @@ import sys
 import time
 
 import pytest
-from conftest import HANG, find_free_port
 from driver_checks import call, require
+from harness import HANG, find_free_port
 from machines import HTTP, TOOL, Machine, eventually
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")

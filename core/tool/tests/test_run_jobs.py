@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 import pytest
-from conftest import HANG
+from harness import HANG
 from machines import TOOL, Machine, eventually, find_active, is_alive
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and process groups")

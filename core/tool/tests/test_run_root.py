@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 import quorumlite
 import sites
-from conftest import HANG, find_free_port
 from deployments import Deployment
 from driver_checks import require
+from harness import HANG, find_free_port
 from machines import HTTP, TOOL, eventually
 from sites import RemoteError, Site
 from skips import require_root

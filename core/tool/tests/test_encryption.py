@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from conftest import HANG, find_free_port
+from harness import HANG, find_free_port
 from machines import TOOL
 from skips import require_root, skip_without
 
@@ -136,7 +136,7 @@ def test_an_application_leaks_only_through_an_unencrypted_temporary_folder(
 
 
 def test_a_node_starts_only_in_the_unlocked_folder(disk: Disk) -> None:
-    guide = (Path(__file__).parents[2] / "docs/guides/encryption.md").read_text()
+    guide = (Path(__file__).parents[3] / "docs/guides/encryption.md").read_text()
     (unlock,) = re.findall(r"^ExecStartPre=\+(.*)", guide, re.M)
     unlock = unlock.replace("--key=/run/app.key", disk.key)
     shell = [*TOOL, "shell", str(disk.root / "app/data")]

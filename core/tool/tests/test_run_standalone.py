@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import HANG
+from harness import HANG
 
 TOOL = [sys.executable, "-m", "quorumlite"]
 RUN = [*TOOL, "run", "--database", "app.db", "--"]

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 import sites
-from conftest import HANG
+from harness import HANG
 from machines import TOOL, eventually
 from sites import Site, start
 from skips import require_root

@@ -7,9 +7,9 @@ from datetime import UTC
 from pathlib import Path
 
 import pytest
-from conftest import HANG
 from deployments import Deployment, Member, until_equal
 from folders import OPTIONS, describe, fail_over, kept, until_mirrored
+from harness import HANG
 from machines import eventually
 from skips import require_root
 

@@ -7,8 +7,8 @@ import time
 from pathlib import Path
 
 import pytest
-from conftest import find_free_port
 from deployments import Deployment, Member, rows_in, until_equal, write_plain, writing_command
+from harness import find_free_port
 from machines import eventually
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and process groups")

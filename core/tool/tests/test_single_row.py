@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import HANG
+from harness import HANG
 from test_run_drivers import RUN, call, count_rows, install_from_npm, require
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="uses Debian's packages")

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import HANG, find_free_port
 from deployments import Deployment, Member, until_equal
 from disks import small_disk
 from folders import describe, fail_over, kept, until_mirrored
+from harness import HANG, find_free_port
 from machines import HTTP, TOOL, eventually
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")

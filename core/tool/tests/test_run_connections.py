@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from conftest import HANG
+from harness import HANG
 from machines import TOOL
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="lists descriptors in /proc")

@@ -16,7 +16,6 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import HANG
 from driver_checks import (
     IS_LINUX,
     NO_PRELOAD,
@@ -30,6 +29,7 @@ from driver_checks import (
     installed,
     require,
 )
+from harness import HANG
 from machines import TOOL
 from skips import skip_without
 

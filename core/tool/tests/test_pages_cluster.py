@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 import sites
-from conftest import HANG, until
+from harness import HANG, until
 from machines import TOOL, eventually
 from sites import RemoteError, Site, flip_bit, start
 from skips import skip_without

@@ -25,7 +25,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from conftest import HANG
+from harness import HANG
 from machines import TOOL
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="compares with the VFS named unix")

@@ -12,7 +12,7 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from conftest import HANG, find_free_port
+from harness import HANG, find_free_port
 from machines import TOOL, Machine, eventually, find_active, is_alive
 from skips import skip_without
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import sites
-from conftest import HANG, find_free_port
+from harness import HANG, find_free_port
 from machines import eventually
 from sites import Site
 
