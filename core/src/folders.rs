@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_cluster::ClusterCore;
 pub use quorumlite_cluster::{Barrier, FolderReplicator, Machines};
-use quorumlite_system::{FILES_FEATURE_VERSION, Fence};
+use quorumlite_system::Fence;
 
 use crate::api::node::Node;
 use crate::backend::Route;
@@ -51,9 +51,4 @@ impl OwnedNode {
     pub async fn machines(&self) -> Result<Machines> {
         self.0.databases.machines().await
     }
-}
-
-/// Whether every member of a cluster with `feature_version` hides the database of the files.
-pub fn is_supported(feature_version: u32) -> bool {
-    feature_version >= FILES_FEATURE_VERSION
 }

@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// How long a node that may have been removed is left without a leader.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The feature versions of the old and the new build.
-const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [1..=1, 1..=2];
+const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [1..=2, 1..=3];
 
 pub fn main(machine: usize) {
     identity::enter(machine);
@@ -124,8 +124,7 @@ fn config(machine: usize) -> Config {
     let world = world();
     let plan = &world.plan;
     let address = |machine| world.machine(machine).address.to_string();
-    let build =
-        BUILDS[usize::from(plan.is_upgraded && world.machine(machine).has_new_build)].clone();
+    let build = BUILDS[usize::from(world.machine(machine).has_new_build)].clone();
     let mut config = Config::new(running(machine, |running| running.dir.clone()))
         .node_id(name(machine))
         .socket(false)

@@ -8,7 +8,9 @@ use futures_util::future::try_join_all;
 use quorumlite_base::testing::free_address;
 use quorumlite_cluster::proto;
 use quorumlite_consensus::{MemberChange, MemberInfo, codec};
-use quorumlite_system::{FIRST_FEATURE_VERSION as OLD, LOSSY_FEEDS_FEATURE_VERSION};
+use quorumlite_system::{
+    COMMON_FEATURE_VERSION as OLD, FIRST_FEATURE_VERSION as FIRST, LOSSY_FEEDS_FEATURE_VERSION,
+};
 
 use super::{SECRET, TEST_TIMEOUT};
 use crate::{Config, ErrorKind, FeedOptions, Node};
@@ -138,17 +140,27 @@ async fn a_downgraded_member_receives_nothing_of_a_newer_feature_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_feed_follows_several_databases_until_all_members_can_apply_that() {
+async fn data_of_the_first_feature_version_is_raised_while_a_member_is_down() {
     let dir = tempfile::tempdir().unwrap();
-    let (addresses, nodes) = mixed::<2>(dir.path()).await;
-    let hasty = config(dir.path(), 0, &addresses, OLD..=NEW).timeout(Duration::from_secs(2));
-    let hasty = Node::open(hasty).await.unwrap();
-    let options = FeedOptions { databases: Some(vec!["*".into()]), ..FeedOptions::default() };
-    hasty.create_feed("f", options).await.unwrap_err();
-    assert_eq!(nodes[0].feeds().await.unwrap(), []);
-    for node in nodes.into_iter().chain([hasty]) {
-        node.close().await.unwrap();
+    let addresses: Vec<_> = (0..3).map(|_| free_address()).collect();
+    let open = |i, newest| Node::open(config(dir.path(), i, &addresses, FIRST..=newest));
+    let nodes = try_join_all((0..3).map(|i| open(i, FIRST))).await.unwrap();
+    nodes[0].execute("CREATE TABLE t(v)", ()).await.unwrap();
+    assert_eq!(feature_version(&nodes[0]), FIRST);
+    try_join_all(nodes.iter().map(Node::close)).await.unwrap();
+
+    let mut nodes = try_join_all((0..2).map(|i| open(i, NEW))).await.unwrap();
+    nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+    let began = std::time::Instant::now();
+    while feature_version(&nodes[0]) == FIRST {
+        assert!(began.elapsed() < TEST_TIMEOUT, "it is not raised");
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
+    // The absent member may have the oldest build that can connect.
+    nodes.push(open(2, OLD).await.unwrap());
+    nodes[2].execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
+    assert_eq!(feature_version(&nodes[0]), OLD);
+    try_join_all(nodes.iter().map(Node::close)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -286,7 +286,7 @@ pub struct FeedDefinition {
     #[prost(string, tag = "7")]
     pub format: ::prost::alloc::string::String,
     /// Sorted names and patterns. If there are any, the feed is shared: it records those databases
-    /// instead of `database`. This needs `SHARED_FEEDS_FEATURE_VERSION`.
+    /// instead of `database`.
     #[prost(string, repeated, tag = "8")]
     pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// At `max_bytes`, the leader makes the feed lost instead of refusing the commit. This needs

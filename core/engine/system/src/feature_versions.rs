@@ -3,7 +3,7 @@
 //! The active feature version is replicated, so every replica switches at the same entry. A node
 //! can take part if its build supports that version. A change of meaning needs a new
 //! [`NEWEST_FEATURE_VERSION`], and code must check the active version, never the build. An entry
-//! that older builds cannot decode gets a new tag, and is never proposed below its feature version.
+//! that older builds cannot decode gets a new tag, and is never proposed while a member may lack it.
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 
@@ -14,18 +14,9 @@ const NEWEST_FEATURE_VERSION: u32 = 3;
 const OLDEST_FEATURE_VERSION: u32 = 1;
 /// The active feature version until the log sets one.
 pub const FIRST_FEATURE_VERSION: u32 = 1;
-/// From this feature version on, the entry that creates a database can also drop its old name.
-pub const RENAMES_FEATURE_VERSION: u32 = 2;
-/// From this feature version on, a commit can carry the modes and owners of files.
-pub const PERMISSIONS_FEATURE_VERSION: u32 = 2;
-/// From this feature version on, a feed can follow several databases.
-pub const SHARED_FEEDS_FEATURE_VERSION: u32 = 2;
-/// From this feature version on, the log can have compressed chunks.
-pub const COMPRESSION_FEATURE_VERSION: u32 = 2;
-/// From this feature version on, every member hides the database of `run --files`.
-pub const FILES_FEATURE_VERSION: u32 = 2;
-/// From this feature version on, the log can record the key of the backups.
-pub const BACKUP_KEY_FEATURE_VERSION: u32 = 2;
+/// The feature version that every build supports whose handshake the transport accepts. A leader
+/// raises its cluster to this one without asking the members, and no feature of it has a check.
+pub const COMMON_FEATURE_VERSION: u32 = 2;
 /// From this feature version on, every member stores whether a feed is lossy.
 pub const LOSSY_FEEDS_FEATURE_VERSION: u32 = 3;
 /// From this feature version on, the name of a revoked token keeps its device and its outboxes.

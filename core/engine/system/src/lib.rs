@@ -43,9 +43,7 @@ mod writer;
 pub use check::{catalog_of, check_database, verify_image};
 pub use database::Database;
 pub use feature_versions::{
-    BACKUP_KEY_FEATURE_VERSION, COMPRESSION_FEATURE_VERSION, FILES_FEATURE_VERSION,
-    FIRST_FEATURE_VERSION, FeatureVersions, LOSSY_FEEDS_FEATURE_VERSION,
-    PERMISSIONS_FEATURE_VERSION, RENAMES_FEATURE_VERSION, SHARED_FEEDS_FEATURE_VERSION,
+    COMMON_FEATURE_VERSION, FIRST_FEATURE_VERSION, FeatureVersions, LOSSY_FEEDS_FEATURE_VERSION,
 };
 pub use health::{Condition, Health};
 pub use image::Image;

@@ -16,16 +16,16 @@ async fn assert_refused(phone: &Node, code: &str, rows: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_replica_does_not_hold_back_the_feature_version() {
-    let mut site = Site::start(|config| config.pretended_feature_versions(1..=1)).await;
-    let phone = Node::open(site.replica().pretended_feature_versions(1..=1)).await.unwrap();
+    let mut site = Site::start(|config| config.pretended_feature_versions(1..=2)).await;
+    let phone = Node::open(site.replica().pretended_feature_versions(1..=2)).await.unwrap();
     insert(&phone).await;
-    site.config = site.config.pretended_feature_versions(1..=2);
+    site.config = site.config.pretended_feature_versions(1..=3);
     site.restart().await;
-    assert_eq!(site.server.status().unwrap().cluster_feature_version, 2);
+    assert_eq!(site.server.status().unwrap().cluster_feature_version, 3);
     insert(&site.server).await;
     assert_refused(&phone, "FORBIDDEN_VERSION", 1).await;
     phone.close().await.unwrap();
-    let upgraded = Node::open(site.replica().pretended_feature_versions(1..=2)).await.unwrap();
+    let upgraded = Node::open(site.replica().pretended_feature_versions(1..=3)).await.unwrap();
     site.finish(upgraded).await;
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use quorumlite::Node;
-use quorumlite::folders::{self, Barrier, FolderReplicator, OwnedNode};
+use quorumlite::folders::{Barrier, FolderReplicator, OwnedNode};
 use quorumlite::supervision::Fence;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::threads;
@@ -141,11 +141,6 @@ impl Replicator {
     /// # Errors
     /// Those of a commit; disk errors.
     pub async fn compare(&self) -> Result<Readiness> {
-        if !folders::is_supported(self.node.status()?.cluster_feature_version) {
-            return Ok(Readiness::Waiting(
-                "waiting for all members to run version 0.4, which --files needs".to_owned(),
-            ));
-        }
         let machines = self.owned.machines().await?;
         self.ask(|answer| Request::Compare(machines, answer)).await?
     }

@@ -17,9 +17,8 @@ use quorumlite_archive::{Archive, Catalog, Keys, Name, StoredKey, fingerprint};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::role::Role;
-use quorumlite_consensus::not_ready;
+use quorumlite_system::Action;
 use quorumlite_system::proto::KeyRotation;
-use quorumlite_system::{Action, BACKUP_KEY_FEATURE_VERSION};
 
 use super::service::{BackupService, refusal};
 use super::writer::{BackupWriter, ChosenKey};
@@ -212,9 +211,6 @@ impl BackupService {
             return Err(Error::invalid(format!(
                 "{me} has no backup key: first restart all members with the new one"
             )));
-        }
-        if system.applied().feature_version() < BACKUP_KEY_FEATURE_VERSION {
-            return Err(not_ready("the key can be rotated once all members have been upgraded"));
         }
         let voters = Voters::poll(self).await;
         if !voters.are_unanimous() {

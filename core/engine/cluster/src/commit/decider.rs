@@ -18,9 +18,7 @@ use quorumlite_consensus::{Commit, Growth, not_ready};
 use quorumlite_pages::proto::{Change, Condition, State};
 use quorumlite_system::leases::FENCED_LOCKS;
 use quorumlite_system::proto::{Commits, FeedRecords, Receipt, Receipts};
-use quorumlite_system::{
-    COMPRESSION_FEATURE_VERSION, Lookup, Lookups, RENAMES_FEATURE_VERSION, feeds,
-};
+use quorumlite_system::{Lookup, Lookups, feeds};
 
 use super::UPLOAD_TIME;
 use super::gates::{Entered, Gates, Mode, Subject, Subjects, exclusive};
@@ -159,22 +157,16 @@ impl Decider {
             return Ok(Decision::Unchanged);
         }
         if is_chunk {
-            request.changes = self.compress(request.changes).await?;
+            // The log keeps all chunks of a commit until that is in the files, so they are worth
+            // the time.
+            let chunks = request.changes.into_iter().map(Change::compressed);
+            request.changes = blocking(move || Ok(chunks.collect())).await?;
         }
         // The chunks may have expired during those waits.
         if first.is_some_and(|first| !self.has_chunks_of(&request.database, &first)) {
             return Ok(Decision::Refused(conflict()));
         }
         self.append_commits(request, records, term, growth).await.map(Decision::Appended)
-    }
-
-    /// The log keeps all chunks of a commit until that is in the files, so they are worth the time.
-    async fn compress(&self, chunks: Vec<Change>) -> Result<Vec<Change>> {
-        let applied = self.replica.consensus.system_database().applied();
-        if applied.feature_version() < COMPRESSION_FEATURE_VERSION {
-            return Ok(chunks);
-        }
-        blocking(move || Ok(chunks.into_iter().map(Change::compressed).collect())).await
     }
 
     /// Whether the commits were built on `base`, which is the last state in the log.
@@ -235,9 +227,7 @@ impl Decider {
     /// Whether one entry can give `database` another name. Otherwise that takes two, of which the
     /// drop comes last. An entry has the records of only one database's feeds.
     pub(crate) fn can_rename(&self, database: &str) -> bool {
-        let system = self.replica.consensus.system_database();
-        system.applied().feature_version() >= RENAMES_FEATURE_VERSION
-            && system.feeds_of(database).is_empty()
+        self.replica.consensus.system_database().feeds_of(database).is_empty()
     }
 
     /// Whether the database that is renamed to `new_name` has had no commit since its file was

@@ -20,7 +20,6 @@ use quorumlite_consensus::{Growth, not_ready, with_callback};
 use quorumlite_pages::proto::{CHUNK_BYTES, Change};
 use quorumlite_pages::store::Store;
 use quorumlite_pages::{MAIN, Pages, check_name};
-use quorumlite_system::SHARED_FEEDS_FEATURE_VERSION;
 use quorumlite_system::feeds::{self, FeedState, RECORD_OVERHEAD};
 use quorumlite_system::proto::{
     Commits, CreateFeed, FeedRecords, RecordPart, RecordsEnd, StoredFeed,
@@ -224,12 +223,6 @@ impl RecordDeriver {
         let database = feed.database.clone();
         if let Err(refusal) = check_name(&database) {
             return Ok(Err(refusal));
-        }
-        let feature_version = consensus.system_database().applied().feature_version();
-        if feed.is_shared() && feature_version < SHARED_FEEDS_FEATURE_VERSION {
-            return Err(not_ready(
-                "a feed can follow several databases only once all members have been upgraded",
-            ));
         }
         let derive = move |stage: Stage<'_>| {
             let store = consensus.store();

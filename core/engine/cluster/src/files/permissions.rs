@@ -12,8 +12,8 @@ use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_pages::proto::{Change, Commit, Permission};
 use quorumlite_pages::store::Store;
+use quorumlite_system::Fence;
 use quorumlite_system::proto::Receipts;
-use quorumlite_system::{Fence, PERMISSIONS_FEATURE_VERSION};
 
 use super::context::Context;
 use super::runners::Runners;
@@ -153,9 +153,7 @@ impl PermissionSync {
     }
 
     fn may_commit(&self) -> bool {
-        let replica = &self.context.replica;
-        let feature_version = replica.consensus.system_database().applied().feature_version();
-        feature_version >= PERMISSIONS_FEATURE_VERSION && !replica.is_dial_out()
+        !self.context.replica.is_dial_out()
     }
 
     fn recorded(&self) -> impl Fn(&str) -> Option<Permission> + Send + use<> {

@@ -7,14 +7,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_pages::markers;
 use quorumlite_pages::store::{Store, Watch};
-use quorumlite_system::PERMISSIONS_FEATURE_VERSION;
 
 use super::adopter::Adopter;
 use super::checks::Checker;
@@ -28,8 +27,6 @@ use crate::proto::Standing;
 
 /// How long a machine that is down delays the restart of another.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a first start waits for the leader to raise the feature version.
-const UPGRADE_TIME: Duration = Duration::from_secs(10);
 
 pub(crate) struct StartGate {
     context: Context,
@@ -41,8 +38,6 @@ pub(crate) struct StartGate {
     has_consent: AtomicBool,
     /// What each member has last asked the user. That stays open while the member is down.
     questions: Mutex<BTreeMap<String, String>>,
-    /// The end of the wait for the feature version, once that has begun.
-    upgrade_deadline: Mutex<Option<Instant>>,
     /// The result of the last check.
     obstacle: Mutex<Option<Obstacle>>,
 }
@@ -63,7 +58,6 @@ impl StartGate {
             decisions: Decisions::new(context, adopter, checker),
             has_consent: false.into(),
             questions: Mutex::default(),
-            upgrade_deadline: Mutex::default(),
             obstacle: Mutex::default(),
         }
     }
@@ -132,9 +126,6 @@ impl StartGate {
             }
             checked => checked?,
         }
-        if is_first && self.awaits_upgrade() {
-            return Ok(Obstacle::passing("waiting for the cluster's feature version".to_owned()));
-        }
         if let Some(obstacle) = self.new_places.find_obstacle().await? {
             return Ok(Some(obstacle));
         }
@@ -188,15 +179,5 @@ impl StartGate {
             return Ok(None);
         };
         Ok(Obstacle::passing(format!("waiting for {member} to check its files")))
-    }
-
-    /// A cluster that was founded while a peer was slow begins with the oldest feature version. A
-    /// database that is created before the leader raises it has no owner and mode on the standbys.
-    fn awaits_upgrade(&self) -> bool {
-        let applied = self.context.replica.consensus.system_database().applied();
-        let mut deadline = self.upgrade_deadline.lock();
-        applied.feature_version() < PERMISSIONS_FEATURE_VERSION
-            && !self.context.replica.is_dial_out()
-            && env::now() < *deadline.get_or_insert_with(|| env::now() + UPGRADE_TIME)
     }
 }

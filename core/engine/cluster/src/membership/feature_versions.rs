@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_system::COMMON_FEATURE_VERSION;
 use quorumlite_transport::Local;
 use tracing::Instrument;
 
@@ -82,14 +83,19 @@ impl VersionUpgrade {
     async fn feature_version_for_all(&self, seen: &CurrentMembership) -> Option<u32> {
         let build = self.replica.identity.build();
         let members = seen.members();
+        let common = COMMON_FEATURE_VERSION.min(build.newest_feature_version);
+        if members.len() > 1 && self.consensus.membership.feature_version() < common {
+            // This leader's entries use it already, so a member that is down must not delay it.
+            return Some(common);
+        }
         let others = members.iter().filter(|m| m.node_id != self.replica.node_id());
         let asked = join_all(others.map(|m| self.newest_feature_version_of(m))).await;
         let known =
             asked.into_iter().chain([Some(build.newest_feature_version)]).min().flatten()?;
         let coming = self.supported_by_initial_peers(&members).await;
         if members.len() == 1 && coming.contains(&None) {
-            // An initial peer is unreachable, and may support only the oldest version.
-            return Some(build.oldest_feature_version);
+            // An initial peer is unreachable, and may be the oldest build that can join.
+            return Some(build.oldest_feature_version.max(common));
         }
         Some(coming.into_iter().flatten().fold(known, u32::min))
     }
