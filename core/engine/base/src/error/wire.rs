@@ -1,7 +1,7 @@
 //! [`WireError`]: the encoding of an error between nodes, between processes and on disk.
 //!
-//! Its names never change, even if the public ones do. Logs, receipts and outboxes keep them, and
-//! nodes of different versions must understand each other and store the same outcome for an entry.
+//! Logs, receipts and outboxes keep its names, so every name that a release has written stays
+//! readable. A name may be written only if the oldest release that can be a member reads it.
 
 use super::{ConflictCause, Effect, Error, ErrorCode, ErrorKind, Inner, truncate};
 
@@ -11,10 +11,11 @@ include!("../../proto/generated.rs");
 const MAX_MESSAGE_BYTES: usize = 32 << 10;
 const MAX_LEADER_BYTES: usize = 128;
 
-/// The encoded code of `ALREADY_COMMITTED`, whose encoded kind is `Config`.
+/// The code under which version 0.3 has stored `ALREADY_COMMITTED`, with the kind `Config`.
 const KEY_COMMITTED: &str = "CONFIG_KEY_COMMITTED";
 
-// A conflict with a cause has the name of that cause as its encoded code.
+// A conflict with a cause has the name of that cause as its encoded code. No other field has the
+// cause, and the receiver needs it to decide whether to run the write again.
 enum_names!(ConflictCause {
     StaleBase = "COMMIT_CONFLICT",
     SnapshotLost = "SNAPSHOT_LOST",
@@ -24,10 +25,10 @@ enum_names!(ConflictCause {
 impl WireError {
     /// Encodes `error` with at most `max_bytes` of its message.
     pub fn of(Error(error): &Error, max_bytes: usize) -> WireError {
-        let (kind, code) = encode_names(error);
+        let code = error.conflict_cause.map_or(error.code.as_str(), |cause| cause.as_str());
         let reason = error.reason.clone().unwrap_or_default();
         WireError {
-            kind: kind.to_owned(),
+            kind: error.kind.as_str().to_owned(),
             code: code.to_owned(),
             message: truncate(&error.message, max_bytes),
             sqlite_code: error.sqlite_code,
@@ -70,18 +71,6 @@ impl From<WireError> for Error {
     }
 }
 
-/// The encoded kind and code.
-fn encode_names(error: &Inner) -> (&'static str, &'static str) {
-    if error.code == ErrorCode::AlreadyCommitted {
-        return (ErrorKind::Config.as_str(), KEY_COMMITTED);
-    }
-    let code = match error.conflict_cause {
-        Some(cause) => cause.as_str(),
-        None => error.code.as_str(),
-    };
-    (error.kind.as_str(), code)
-}
-
 fn decode_names(wire: &WireError) -> (ErrorKind, ErrorCode) {
     if wire.code == KEY_COMMITTED {
         return (ErrorKind::AlreadyCommitted, ErrorCode::AlreadyCommitted);
@@ -98,13 +87,12 @@ fn decode_names(wire: &WireError) -> (ErrorKind, ErrorCode) {
 mod tests {
     use super::*;
 
-    /// An error as version 0.3 has stored it.
     fn stored(kind: &str, code: &str, retryable: bool) -> WireError {
         WireError { kind: kind.into(), code: code.into(), retryable, ..WireError::default() }
     }
 
     #[test]
-    fn conflicts_keep_the_encoding_of_version_0_3() {
+    fn a_conflict_keeps_its_cause() {
         for (name, cause) in [
             ("COMMIT_CONFLICT", ConflictCause::StaleBase),
             ("SNAPSHOT_LOST", ConflictCause::SnapshotLost),
@@ -123,12 +111,14 @@ mod tests {
     }
 
     #[test]
-    fn a_committed_key_keeps_the_encoding_of_version_0_3() {
-        let wire = stored("Config", "CONFIG_KEY_COMMITTED", false);
-        assert_eq!(WireError::from(&Error::new(ErrorCode::AlreadyCommitted, "")), wire);
-        let error = Error::from(wire);
-        assert_eq!(error.kind(), ErrorKind::AlreadyCommitted);
-        assert_eq!(error.code().as_str(), "ALREADY_COMMITTED");
+    fn the_old_name_of_a_committed_key_is_read_but_not_written() {
+        let current = stored("AlreadyCommitted", "ALREADY_COMMITTED", false);
+        for wire in [stored("Config", "CONFIG_KEY_COMMITTED", false), current.clone()] {
+            let error = Error::from(wire);
+            assert_eq!(error.kind(), ErrorKind::AlreadyCommitted);
+            assert_eq!(error.code(), ErrorCode::AlreadyCommitted);
+            assert_eq!(WireError::from(&error), current);
+        }
     }
 
     #[test]
