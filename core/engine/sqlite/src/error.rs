@@ -5,14 +5,8 @@ use std::ffi::CStr;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind};
 use rusqlite::ffi;
 
-use crate::unknown_name::UnknownName;
-
 /// The limit on a message, in bytes. A trigger can raise any text.
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
-/// The functions that version 0.3 had, and that the schema of its databases may call.
-const REMOVED_FUNCTIONS: &str = "\
-    any_value bit_and bit_or bit_xor bitxor cot lpad md5 repeat reverse rpad sha1 sha224 sha256 \
-    sha384 sha512 stddev_pop stddev_samp var_pop var_samp";
 
 pub(crate) fn convert(error: rusqlite::Error) -> Error {
     match error {
@@ -62,18 +56,7 @@ pub(crate) fn from_code(code: i32, mut message: String) -> Error {
         ffi::SQLITE_PERM | ffi::SQLITE_IOERR | ffi::SQLITE_CANTOPEN | ffi::SQLITE_PROTOCOL => error(ErrorKind::Unavailable).with_retryable(false),
         _ => error(ErrorKind::Sql),
     };
-    explain_removed_function(error.with_sqlite_code(code))
-}
-
-fn explain_removed_function(error: Error) -> Error {
-    let Some(UnknownName::Function(name)) = UnknownName::of(&error) else { return error };
-    if !REMOVED_FUNCTIONS.split(' ').any(|removed| removed.eq_ignore_ascii_case(name)) {
-        return error;
-    }
-    error.keep_reason().with_advice(
-        "Quorumlite 0.3 had this function, but SQLite does not. Define it in a session, or drop \
-         the index, view, trigger or column that calls it",
-    )
+    error.with_sqlite_code(code)
 }
 
 /// SQLite's generic error, for a statement that SQLite itself does not see.
