@@ -79,12 +79,7 @@ impl Header<'_> {
         key: &str,
     ) -> Result<Option<(&'k str, LessSafeKey)>> {
         if self.0[8] < VERSION {
-            let message = format!(
-                "{key} was written by Quorumlite 0.2, whose archives this version cannot read. \
-                 Restore it with 0.2, write a plain backup there (`quorumlite backup`), and load \
-                 that file or pass it as import_file"
-            );
-            return Err(Error::new(ErrorCode::FormatTooOld, message));
+            return Err(Error::written_by_0_2(key));
         }
         for secret in keys.all().flatten().filter(|_| self.is_encrypted()) {
             let (cipher, check) = derive(secret, &self.0[10..42])?;

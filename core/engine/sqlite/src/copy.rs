@@ -87,9 +87,7 @@ impl Connection {
     pub fn check_not_old_replica(&mut self) -> Result<()> {
         let sql = "SELECT 1 FROM sqlite_schema WHERE name = '_quorumlite_meta'";
         if self.run(sql, &Limits::none()).is_ok_and(|rows| !rows.is_empty()) {
-            let message = "it is from a data directory of Quorumlite 0.2: write a plain backup \
-                           with 0.2, and load that";
-            return Err(Error::new(ErrorCode::FormatTooOld, message));
+            return Err(Error::written_by_0_2("it"));
         }
         Ok(())
     }

@@ -98,6 +98,18 @@ impl Error {
         Error::new(ErrorCode::Closed, "the node is closed; open the directory again to use it")
     }
 
+    /// The refusal of `what`, a directory, archive or file that version 0.2 has written.
+    #[doc(hidden)]
+    pub fn written_by_0_2(what: impl fmt::Display) -> Self {
+        let message = format!(
+            "{what} was written by Quorumlite 0.2, whose data this version cannot read; nothing \
+             was changed. Write a plain backup with 0.2 (`quorumlite backup DIR FILE`, after \
+             restoring an archive), and load it into a new directory. For an application under \
+             `quorumlite run`, use `quorumlite eject FILE` of 0.2 instead: its file is outdated"
+        );
+        Error::new(ErrorCode::FormatTooOld, message)
+    }
+
     /// The error of work that a panic or the end of the runtime has stopped at an unknown point.
     #[doc(hidden)]
     pub fn interrupted() -> Self {

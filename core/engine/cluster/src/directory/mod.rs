@@ -142,13 +142,7 @@ impl DataDirectory {
         if !identity.starts_with(OLD_FORMAT.0) && !path.join(OLD_FORMAT.1).exists() {
             return Ok(());
         }
-        let message = format!(
-            "{} was written by Quorumlite 0.2, whose directories this version cannot open; \
-             nothing was changed. Write a plain backup with 0.2 (`quorumlite backup DIR FILE`), \
-             and load it into a new directory, or pass it as import_file",
-            path.display()
-        );
-        Err(Error::new(ErrorCode::FormatTooOld, message))
+        Err(Error::written_by_0_2(path.display()))
     }
 
     /// Locks an existing directory, or returns `None` if it is locked already.

@@ -93,7 +93,7 @@ impl Replication {
         variables.config(places.dir(), true)?.validate()?;
         let named = all.iter().flat_map(|place| paths::directories_at(place));
         for dir in named.chain(places.directories_beside()) {
-            refuse_older(&dir)?;
+            check_format(&dir)?;
         }
         #[cfg(unix)]
         raise_descriptor_limit();
@@ -259,18 +259,6 @@ fn check_job_directory(dir: &Path, database: &Path) -> Result<()> {
         database.display()
     );
     Err(Error::new(ErrorCode::ConfigDatabases, message))
-}
-
-/// Version 0.2 kept the data in the directory only, so the file beside that is outdated.
-fn refuse_older(dir: &Path) -> Result<()> {
-    check_format(dir).map_err(|error| {
-        error.with_message(format!(
-            "{} was written by Quorumlite 0.2, and the file beside it is outdated; nothing was \
-             changed. Run `quorumlite eject FILE` with version 0.2, which writes the data to the \
-             file",
-            dir.display()
-        ))
-    })
 }
 
 /// Each open database needs five descriptors here, and seven in the application, which inherits
