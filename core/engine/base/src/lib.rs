@@ -15,8 +15,8 @@
 
 #[cfg(not(target_pointer_width = "64"))]
 compile_error!(
-    "quorumlite needs a 64-bit target: SQLite computes differently with 32-bit pointers \
-     (full-text indexes get different rows), so the replicas of a cluster would differ"
+    "quorumlite needs a 64-bit target: it converts 64-bit sizes and offsets to usize without a \
+     check, and no test runs with 32-bit pointers"
 );
 
 #[macro_use]

@@ -1,7 +1,9 @@
-//! [`StandardFloats`]: the same floating-point mode on every node.
+//! [`StandardFloats`]: the default floating-point mode, whatever the application has loaded.
 //!
 //! Loading a library built with `-ffast-math` can make a thread flush subnormal numbers to zero,
-//! and new threads inherit that mode. `x * 0.5` could then be zero on one replica only.
+//! and new threads inherit that mode. The leader runs the writes of all nodes, so its process would
+//! store zero for another application's `x * 0.5`. Rust's own code assumes the default mode too, and
+//! its standard library has no call that sets it.
 
 use crate::host::locale::ThreadLocale;
 

@@ -1,7 +1,7 @@
 //! [`ThreadLocale`]: the C library's locale for one thread.
 //!
 //! sqlite-vec parses numbers with `strtod`. If the application selects a locale with a decimal
-//! comma, `[1,2]` would be one number on that node and two on the others.
+//! comma, `[1,2]` would be read as one number instead of two.
 
 use std::ptr;
 use std::sync::OnceLock;
