@@ -1,7 +1,7 @@
 //! Commits, membership and request routing for one node, on top of [`quorumlite_consensus`].
 //!
 //! From the bottom up: `replica` and `peers` hold the state of the local node and of the other
-//! members; `routing` takes requests to the leader. `write_lock`, `commit`, `files` and `sessions`
+//! members; `routing` takes requests to the leader. `write_lock`, `commit`, `files` and `links`
 //! replicate the commits of SQLite connections as pages, and `databases` connects those four.
 //! `pending_writes` has the content of the outbox, which a device's connections read too.
 //! `writes` runs SQL on the leader. `membership`, `backup`, `feeds`, `health`, `devices` and
@@ -30,6 +30,7 @@ mod files;
 mod health;
 mod identity;
 mod import_file;
+mod links;
 mod membership;
 mod peers;
 mod pending_writes;
@@ -39,7 +40,6 @@ pub mod recover;
 mod registry;
 mod replica;
 mod routing;
-mod sessions;
 pub mod webhook;
 mod write_lock;
 mod writes;
@@ -57,11 +57,11 @@ pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_direc
 pub use files::{Barrier, FolderReplicator, Folders, Machines};
 pub use identity::wrong_node_id;
 pub use import_file::has_accepted_import;
+pub use links::Channel;
 pub use peers::supervisors::Activity;
 pub use plain_file::file_stamp;
 pub use registry::{Registry, Slot};
 pub use routing::{Caller, ExternalId, RequestId, RequestIds, log_index};
-pub use sessions::Channel;
 pub use writes::{
     MAX_COMMAND_BYTES, MAX_GROUP_BYTES, MAX_GROUP_WRITES, MAX_STATEMENTS, Write, Writes,
     check_size, group_from_proto, group_to_proto,

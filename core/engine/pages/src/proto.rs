@@ -139,7 +139,7 @@ impl Change {
 }
 
 impl Request {
-    /// The database that this makes the one of its session, if it does.
+    /// The database that this makes the one of its link, if it does.
     pub fn chosen_database(&self) -> Option<&str> {
         match self.call.as_ref()? {
             request::Call::Open(open) => Some(&open.database),

@@ -97,7 +97,7 @@ impl Client {
             if has_stopped.get() { interrupted(effect) } else { node_gone(cause, effect) }
         })?;
         let Some(failure) = reply.failure.clone().map(Error::from) else { return Ok(reply) };
-        // The node ends a session after it has denied a request.
+        // The node ends a link after it has denied a request.
         if failure.code() == ErrorCode::ConfigPermission {
             self.link = None;
         }

@@ -1,6 +1,6 @@
 //! Takes a commit to the next owner of the node, after the last one has ended without answering.
 //!
-//! The cluster crate's `sessions/takeover.rs` has the node's side.
+//! The cluster crate's `links/takeover.rs` has the node's side.
 
 use std::time::Duration;
 

@@ -177,7 +177,7 @@ impl ClusterCore {
 
     /// The counters of the node's metrics.
     pub fn counters(&self) -> &Arc<Counters> {
-        &self.databases.sessions.counters
+        &self.databases.links.counters
     }
 
     /// Whether this node created its cluster.

@@ -207,7 +207,7 @@ impl Starting {
         let Services { membership, backups, .. } = &*services;
         let outbox = Outbox::new(replica, writes, &databases.pending_writes);
         let upgrade = VersionUpgrade::new(replica, peers, InitialPeers::of(config));
-        let counters = databases.sessions.counters.clone();
+        let counters = databases.links.counters.clone();
         let observer =
             Observer::new(replica, peers, events.clone(), counters, config.http_options());
         let clients = Tasks::default();

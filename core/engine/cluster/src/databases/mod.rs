@@ -2,7 +2,7 @@
 //! orders their start and stop.
 //!
 //! From the bottom up, these are [`write_lock`](crate::write_lock), [`commit`](crate::commit),
-//! [`files`](crate::files) and [`sessions`](crate::sessions). Each SQLite connection has a session.
+//! [`files`](crate::files) and [`links`](crate::links). Each SQLite connection has a link.
 //! To write, it takes the database's write lock. Its commit goes to the leader, which checks it and
 //! appends it, and every node then applies it to its own file.
 
@@ -33,12 +33,12 @@ use crate::commit::{Committer, Decider};
 use crate::config::Config;
 use crate::files::{Files, Folders, Machines};
 use crate::identity::scoped_id;
+use crate::links::{self, Channel, Links};
 use crate::peers::Peers;
 use crate::pending_writes::PendingWrites;
 use crate::replica::Replica;
 use crate::routing::acknowledge::Acknowledger;
 use crate::routing::reads::Reads;
-use crate::sessions::{self, Channel, Sessions};
 use crate::write_lock::WriteLocks;
 
 /// How far the writes go that local reads show.
@@ -60,7 +60,7 @@ pub struct Databases {
     pub decider: Arc<Decider>,
     pub(crate) committer: Arc<Committer>,
     pub(crate) files: Arc<Files>,
-    pub(crate) sessions: Arc<Sessions>,
+    pub(crate) links: Arc<Links>,
     pub(crate) pending_writes: Arc<PendingWrites>,
     written: WrittenTables,
     /// The timeout of work that no connection has asked for.
@@ -86,7 +86,7 @@ impl Databases {
         let decider = Decider::new(replica, &write_locks.lease_table);
         let committer = Committer::new(replica, acknowledger, &decider, &write_locks, timeout);
         let files = Files::new(replica, reads, &write_locks, &decider, &committer, config);
-        let sessions = Sessions::new(
+        let links = Links::new(
             peers,
             &pending_writes,
             reads,
@@ -104,7 +104,7 @@ impl Databases {
             decider,
             committer,
             files,
-            sessions,
+            links,
             pending_writes,
             written: WrittenTables::new(replica),
             timeout,
@@ -155,7 +155,7 @@ impl Databases {
             self.replica.memory().read_lease.renew(index, ReadLease::now() + env::FOREVER);
         }
         self.replica.memory().set_dial_out(self.replica.is_dial_out());
-        self.sessions.start(config.has_sockets());
+        self.links.start(config.has_sockets());
     }
 
     /// The background work, which runs until it is dropped.
@@ -173,26 +173,26 @@ impl Databases {
             files.checker.keep_checking(),
             files.disputes.keep_exchanging(),
             files.permissions.keep_checking(),
-            // Closing waits for the sessions, and so also until a scrub has left the files.
-            files.scrubber.run(scrub_interval, &self.sessions.tasks),
+            // Closing waits for the links, and so also until a scrub has left the files.
+            files.scrubber.run(scrub_interval, &self.links.tasks),
         );
     }
 
-    /// Ends the sessions, after their commits have been answered.
+    /// Ends the links, after their commits have been answered.
     pub(crate) async fn stop(&self) {
         self.files.scrubber.close();
-        self.sessions.stop().await;
+        self.links.stop().await;
         self.write_locks.leases.release_all().await;
     }
 
-    /// Runs a session for a connection of another process, until that ends or the node closes.
+    /// Serves the link of a connection of another process, until that ends or the node closes.
     /// `stopped` returns the ID of the process while it is stopped.
     pub fn serve(
         &self,
         channel: impl Channel,
         stopped: impl Fn() -> Option<u32> + Send + Sync + 'static,
     ) {
-        sessions::serve(&self.sessions, channel, stopped);
+        links::serve(&self.links, channel, stopped);
     }
 
     /// The node's side of `run --files`.
@@ -210,7 +210,7 @@ impl Databases {
 
     /// Whether the supervisor must end the instance that has `fence`.
     pub fn has_lost_commit(&self, fence: Fence) -> bool {
-        self.sessions.has_lost_commit(fence)
+        self.links.has_lost_commit(fence)
     }
 
     /// Returns a position that local reads include from now on, and the tables of the database

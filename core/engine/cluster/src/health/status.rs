@@ -327,7 +327,7 @@ impl Reporter {
         Totals {
             local_reads,
             remote_reads,
-            counters: &self.databases.sessions.counters,
+            counters: &self.databases.links.counters,
             sent_bytes: traffic.sent(),
             received_bytes: traffic.received(),
             snapshots_sent: transfers.sent(),

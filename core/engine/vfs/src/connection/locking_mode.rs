@@ -3,7 +3,7 @@
 //!
 //! SQLite itself stays in normal mode, because in exclusive mode it would never ask for a snapshot
 //! again. The connection holds an [`ExclusiveLock`] instead, which stops the other writers on this
-//! machine. A guest cannot open the lock's file, so its session in the node does that for it.
+//! machine. A guest cannot open the lock's file, so the node does that for it.
 
 use std::ffi::CStr;
 
@@ -17,7 +17,7 @@ use super::Connection;
 pub(super) struct LockingMode {
     is_exclusive: bool,
     lock: Option<ExclusiveLock>,
-    /// The session had the lock at the last request.
+    /// The link had the lock at the last request.
     is_held_by_node: bool,
 }
 

@@ -77,7 +77,7 @@ struct Server {
     calls: Vec<Call>,
 }
 
-struct Session {
+struct TestLink {
     id: usize,
     server: Arc<Mutex<Server>>,
     replies: VecDeque<Reply>,
@@ -92,7 +92,7 @@ impl Node {
         let server = Arc::new(Mutex::new(Server::new(Places::load(&path).unwrap())));
         let mount = Mount::open(&path).unwrap();
         let shared = server.clone();
-        mount.set_local(Box::new(move || Ok(Box::new(Session::new(&shared)))));
+        mount.set_local(Box::new(move || Ok(Box::new(TestLink::new(&shared)))));
 
         let node = Node { mode, server, mount, _dir: dir };
         let schema = format!(
@@ -280,15 +280,15 @@ fn refusal() -> Error {
     Error::new(ErrorCode::DatabaseUnavailable, "the test has refused the commit")
 }
 
-impl Session {
-    fn new(server: &Arc<Mutex<Server>>) -> Session {
+impl TestLink {
+    fn new(server: &Arc<Mutex<Server>>) -> TestLink {
         let mut locked = server.lock().unwrap();
         locked.links += 1;
-        Session { id: locked.links, server: server.clone(), replies: VecDeque::new() }
+        TestLink { id: locked.links, server: server.clone(), replies: VecDeque::new() }
     }
 }
 
-impl Link for Session {
+impl Link for TestLink {
     fn send(&mut self, request: Request, _: &dyn Fn() -> bool) -> io::Result<()> {
         // A failed assertion here becomes a result code, but the lock then fails the test.
         let mut server = self.server.lock().unwrap();
@@ -309,7 +309,7 @@ impl Link for Session {
     }
 }
 
-impl Drop for Session {
+impl Drop for TestLink {
     fn drop(&mut self) {
         if let Ok(mut server) = self.server.lock() {
             server.unlock(self.id);

@@ -1,6 +1,6 @@
 //! Serves the SQLite connections of all processes on this machine.
 //!
-//! The VFS gives each connection a link to the node, at whose other end is one [`session`]. The
+//! The VFS gives each connection a link to the node, at whose other end is one [`server`]. The
 //! link is a [`local_link`] in the node's own process, and a [`socket`] in any other, which has a
 //! [`scope`]. The processes of other users are `guests`.
 //!
@@ -14,7 +14,7 @@ mod guests;
 mod instance;
 mod local_link;
 mod scope;
-mod session;
+mod server;
 mod socket;
 mod takeover;
 
@@ -44,8 +44,8 @@ use crate::write_lock::{Acquirer, Locks, WriteLocks};
 /// How long closing waits for other processes that have a write lock, and then for a leader.
 const CLOSING_TIME: Duration = Duration::from_secs(5);
 
-/// What all sessions of a node share.
-pub(crate) struct Sessions {
+/// What all links of a node share.
+pub(crate) struct Links {
     replica: Arc<Replica>,
     peers: Arc<Peers>,
     reads: Arc<Reads>,
@@ -57,17 +57,17 @@ pub(crate) struct Sessions {
     takeover: Takeover,
     instance: InstanceGuard,
     pub(crate) counters: Arc<Counters>,
-    /// The sessions, which end before the node's other tasks.
+    /// The links, which end before the node's other tasks.
     pub(crate) tasks: TaskTracker,
     /// Ends the requests other than commits.
     stop: CancellationToken,
-    /// The background work has ended, perhaps with its runtime. Nothing will answer a session any
+    /// The background work has ended, perhaps with its runtime. Nothing will answer a link any
     /// more.
     ended: CancellationToken,
 }
 
-impl Sessions {
-    #[expect(clippy::too_many_arguments, reason = "a session's requests reach all of these")]
+impl Links {
+    #[expect(clippy::too_many_arguments, reason = "a link's requests reach all of these")]
     pub(crate) fn new(
         peers: &Arc<Peers>,
         pending_writes: &Arc<PendingWrites>,
@@ -77,9 +77,9 @@ impl Sessions {
         committer: &Arc<Committer>,
         files: &Arc<Files>,
         ended: &CancellationToken,
-    ) -> Arc<Sessions> {
+    ) -> Arc<Links> {
         let replica = &acknowledger.router.replica;
-        Arc::new(Sessions {
+        Arc::new(Links {
             replica: replica.clone(),
             peers: peers.clone(),
             reads: reads.clone(),
@@ -111,7 +111,7 @@ impl Sessions {
         }
     }
 
-    /// Ends the sessions, after their commits have been answered.
+    /// Ends the links, after their commits have been answered.
     pub(crate) async fn stop(&self) {
         // A next owner would not expect the commits that an earlier crash has interrupted.
         self.takeover.grace_period.wait(env::now() + CLOSING_TIME).await;

@@ -1,6 +1,6 @@
 //! [`LocalLink`]: the link of a connection in the node's own process.
 //!
-//! The connection's thread runs its session for as long as that need not wait for a timer, which
+//! The connection's thread runs its server for as long as that need not wait for a timer, which
 //! spares a transaction most switches between threads. It takes no timer outside a task group,
 //! because the runtime may be gone.
 
@@ -15,16 +15,16 @@ use quorumlite_pages::proto::{Reply, Request};
 use quorumlite_vfs::{Link, Mount};
 use tokio::sync::oneshot;
 
-use super::Sessions;
-use super::session::Session;
+use super::Links;
+use super::server::LinkServer;
 
 /// How often a connection that waits for a reply is asked whether it should stop.
 const STOP_INTERVAL: Duration = Duration::from_millis(100);
 
 struct LocalLink {
-    node: Weak<Sessions>,
+    node: Weak<Links>,
     /// `None` while a task has it, and if that has not given it back.
-    session: Option<Session>,
+    server: Option<LinkServer>,
     reply: Option<Reply>,
     /// A forked child must not touch the node, whose threads it lacks and whose shared memory it
     /// has.
@@ -32,20 +32,20 @@ struct LocalLink {
 }
 
 /// Makes the connections of `mount` use this node, until it stops.
-pub(super) fn connect(node: &Arc<Sessions>, mount: &Mount) {
+pub(super) fn connect(node: &Arc<Links>, mount: &Mount) {
     let node = Arc::downgrade(node);
     mount.set_local(Box::new(move || {
         running(&node)?;
         Ok(Box::new(LocalLink {
             node: node.clone(),
-            session: Some(Session::default()),
+            server: Some(LinkServer::default()),
             reply: None,
             process: process::id(),
         }))
     }));
 }
 
-fn running(node: &Weak<Sessions>) -> io::Result<Arc<Sessions>> {
+fn running(node: &Weak<Links>) -> io::Result<Arc<Links>> {
     let node = node.upgrade().filter(|node| !node.stop.is_cancelled());
     Ok(node.ok_or(io::ErrorKind::NotConnected)?)
 }
@@ -59,28 +59,28 @@ fn needs_no_timer(request: &Request) -> bool {
 }
 
 impl LocalLink {
-    /// Returns `None` if `request` has no reply, or the session has ended with the runtime.
-    async fn answer(&mut self, node: &Arc<Sessions>, request: Request) -> Option<Reply> {
-        let session = self.session.as_mut()?;
+    /// Returns `None` if `request` has no reply, or the server has ended with the runtime.
+    async fn answer(&mut self, node: &Arc<Links>, request: Request) -> Option<Reply> {
+        let server = self.server.as_mut()?;
         if let Some(Call::Lock(lock)) = &request.call
-            && let Some(reply) = session.try_lock(node, lock)
+            && let Some(reply) = server.try_lock(node, lock)
         {
             return Some(reply);
         }
         if needs_no_timer(&request) {
-            return session.handle(node, request).await;
+            return server.handle(node, request).await;
         }
-        let mut session = self.session.take()?;
-        let sessions = node.clone();
+        let mut server = self.server.take()?;
+        let links = node.clone();
         let (sender, receiver) = oneshot::channel();
         node.replica.runtime.spawn(async move {
-            let reply = session.handle(&sessions, request).await;
-            if let Err((_, abandoned)) = sender.send((reply, session)) {
-                abandoned.end(&sessions);
+            let reply = server.handle(&links, request).await;
+            if let Err((_, abandoned)) = sender.send((reply, server)) {
+                abandoned.end(&links);
             }
         });
-        let (reply, session) = receiver.await.ok()?;
-        self.session = Some(session);
+        let (reply, server) = receiver.await.ok()?;
+        self.server = Some(server);
         reply
     }
 }
@@ -94,8 +94,8 @@ impl Link for LocalLink {
         let node = running(&self.node)?;
         // The node answers this request before it closes.
         let _token = node.tasks.token();
-        let session = self.session.as_mut().ok_or(io::ErrorKind::NotConnected)?;
-        session.thread = Some(thread::current().id());
+        let server = self.server.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+        server.thread = Some(thread::current().id());
         let answered = {
             let answered = node.ended.run_until_cancelled(self.answer(&node, request));
             let mut answered = pin!(tokio::task::unconstrained(answered));
@@ -122,11 +122,11 @@ impl Link for LocalLink {
 
 impl Drop for LocalLink {
     fn drop(&mut self) {
-        let Some(session) = self.session.take() else { return };
+        let Some(server) = self.server.take() else { return };
         if self.process != process::id() {
-            std::mem::forget(session);
+            std::mem::forget(server);
         } else if let Ok(node) = running(&self.node) {
-            session.end(&node);
+            server.end(&node);
         }
     }
 }

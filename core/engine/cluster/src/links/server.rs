@@ -1,4 +1,4 @@
-//! [`Session`]: answers the requests of one SQLite connection.
+//! [`LinkServer`]: answers the requests of one SQLite connection.
 //!
 //! A write transaction makes two requests. `Lock` returns a grant, which has the pending commits
 //! on which the transaction builds. `Commit` queues its change, releases the lock, and waits for
@@ -23,7 +23,7 @@ use quorumlite_pages::{ExclusiveLock, FILES_DATABASE, check_name};
 use quorumlite_sqlite::with_stack;
 use quorumlite_system::proto::Receipts;
 
-use super::Sessions;
+use super::Links;
 use super::instance::INSTANCE_TIMEOUT;
 use crate::codec;
 use crate::commit::{check_space, commit_timeout, not_confirmed};
@@ -33,7 +33,7 @@ use crate::routing::deadline::deadline;
 use crate::write_lock::{Granted, LockRequest, Outcome, Ticket, conflict};
 
 #[derive(Default)]
-pub(super) struct Session {
+pub(super) struct LinkServer {
     /// Names the database and keeps its files open, once the connection has opened one.
     user: Option<User>,
     /// The number of a request for the lock that has given up, and keeps its place if it is
@@ -58,9 +58,9 @@ pub(super) struct Session {
     pub(super) thread: Option<ThreadId>,
 }
 
-impl Session {
+impl LinkServer {
     /// Returns `None` if the request has no reply, or the node closes.
-    pub(super) async fn handle(&mut self, node: &Arc<Sessions>, request: Request) -> Option<Reply> {
+    pub(super) async fn handle(&mut self, node: &Arc<Links>, request: Request) -> Option<Reply> {
         let timeout = Duration::from_millis(request.timeout_ms).min(env::FOREVER);
         let with_index = |index| Reply { index, ..Reply::default() };
         self.unpin(node);
@@ -86,7 +86,7 @@ impl Session {
             }
             Some(Call::AwaitPending(_)) => self.await_pending(node, timeout).await.map(with_index),
             call => {
-                // Boxed, to keep an idle session small.
+                // Boxed, to keep an idle server small.
                 let answer = Box::pin(self.answer(node, call, deadline(request.timeout_ms)));
                 node.stop.run_until_cancelled(answer).await?
             }
@@ -97,7 +97,7 @@ impl Session {
 
     /// Any request after `Open` shows that the connection has opened its files. The writer of a file
     /// that the application knows stays open, because it locks other programs out.
-    fn unpin(&mut self, node: &Sessions) {
+    fn unpin(&mut self, node: &Links) {
         if let Some(user) = &mut self.user
             && node.replica.store().places().is_private(user.name())
         {
@@ -108,7 +108,7 @@ impl Session {
     /// Answers the requests that may wait for a timer.
     async fn answer(
         &mut self,
-        node: &Arc<Sessions>,
+        node: &Arc<Links>,
         call: Option<Call>,
         deadline: Instant,
     ) -> Result<Reply> {
@@ -174,7 +174,7 @@ impl Session {
 
     async fn open(
         &mut self,
-        node: &Sessions,
+        node: &Links,
         open: Open,
         deadline: Instant,
     ) -> Result<Option<Opened>> {
@@ -211,7 +211,7 @@ impl Session {
     }
 
     /// Answers a request for the lock if that needs no wait.
-    pub(super) fn try_lock(&mut self, node: &Sessions, request: &Lock) -> Option<Reply> {
+    pub(super) fn try_lock(&mut self, node: &Links, request: &Lock) -> Option<Reply> {
         self.unpin(node);
         let is_new = self.lock.is_none() && self.place.is_none();
         if !node.takeover.grace_period.is_over() || !is_new || node.replica.stopped().is_some() {
@@ -226,7 +226,7 @@ impl Session {
     /// Returns `None` if the lock has not become free in time.
     async fn lock(
         &mut self,
-        node: &Sessions,
+        node: &Links,
         request: Lock,
         deadline: Instant,
     ) -> Result<Option<Grant>> {
@@ -244,7 +244,7 @@ impl Session {
 
     async fn wait_for_lock(
         &mut self,
-        node: &Sessions,
+        node: &Links,
         request: Lock,
         deadline: Instant,
     ) -> Result<Option<Ticket>> {
@@ -291,7 +291,7 @@ impl Session {
     }
 
     /// Waits for the log index of the pending commits that came with the lock.
-    async fn await_pending(&self, node: &Sessions, timeout: Duration) -> Result<u64> {
+    async fn await_pending(&self, node: &Links, timeout: Duration) -> Result<u64> {
         let predecessor = self.predecessor.clone().ok_or_else(conflict)?;
         if let Some(user) = &self.user {
             node.committer.send_pending(user.name());
@@ -300,7 +300,7 @@ impl Session {
     }
 
     /// Returns the log index, or 0 for a chunk.
-    async fn commit(&mut self, node: &Sessions, commit: Commit, timeout: Duration) -> Result<u64> {
+    async fn commit(&mut self, node: &Links, commit: Commit, timeout: Duration) -> Result<u64> {
         let is_chunk = commit.is_chunk();
         let is_confirmation = commit.is_confirmation();
         // In the leader's batch of single writes, each is counted by the node that sent it.
@@ -335,7 +335,7 @@ impl Session {
     }
 
     /// Queues `commit`. Unless it is a chunk, this waits for the outcome.
-    async fn submit(&mut self, node: &Sessions, commit: Commit, timeout: Duration) -> Result<u64> {
+    async fn submit(&mut self, node: &Links, commit: Commit, timeout: Duration) -> Result<u64> {
         let committer = &node.committer;
         let ticket = self.lock.take().ok_or_else(conflict)?;
         if let Some(chunk) = self.chunk.take() {
@@ -373,8 +373,8 @@ impl Session {
         result
     }
 
-    /// As [`Session::commit`], for a commit that an earlier owner of the node has not answered.
-    async fn resume(&mut self, node: &Sessions, request: Resume, deadline: Instant) -> Result<u64> {
+    /// As [`LinkServer::commit`], for a commit that an earlier owner of the node has not answered.
+    async fn resume(&mut self, node: &Links, request: Resume, deadline: Instant) -> Result<u64> {
         let commit = request.commit.as_ref();
         let is_confirmation = commit.is_some_and(Commit::is_confirmation);
         let fence = commit.and_then(|commit| commit.fence);
@@ -394,7 +394,7 @@ impl Session {
         if is_confirmation { resumed.map_err(not_confirmed) } else { resumed }
     }
 
-    async fn checkpoint(&self, node: &Sessions, truncates: bool) -> Result<()> {
+    async fn checkpoint(&self, node: &Links, truncates: bool) -> Result<()> {
         let Some(user) = &self.user else { return Ok(()) };
         let name = user.name().to_owned();
         if node.replica.on_store(move |store| store.wals().checkpoint(&name, truncates)).await?? {
@@ -404,19 +404,19 @@ impl Session {
         Err(Error::of_kind(ErrorKind::Busy, ErrorCode::SQLITE_BUSY, message))
     }
 
-    async fn write_through(&self, node: &Sessions) -> Result<()> {
+    async fn write_through(&self, node: &Links) -> Result<()> {
         let name = self.user.as_ref().ok_or_else(malformed)?.name().to_owned();
         node.replica.on_store(move |store| store.wals().write_through(&name)).await?
     }
 
     /// Returns whether the connection should wait and ask again.
-    async fn rewind_wal(&self, node: &Sessions) -> Result<bool> {
+    async fn rewind_wal(&self, node: &Links) -> Result<bool> {
         let name = self.user.as_ref().ok_or_else(malformed)?.name().to_owned();
         node.replica.on_store(move |store| store.wals().rewind_or_pause(&name)).await?
     }
 
     /// Takes or releases the exclusive lock, and returns whether another connection has it.
-    async fn exclude(&mut self, node: &Sessions, is_exclusive: bool) -> Result<bool> {
+    async fn exclude(&mut self, node: &Links, is_exclusive: bool) -> Result<bool> {
         let name = self.user.as_ref().ok_or_else(malformed)?.name().to_owned();
         let dir = node.replica.store().places().dir().to_owned();
         if !is_exclusive {
@@ -430,10 +430,10 @@ impl Session {
         Ok(self.exclusive.is_none())
     }
 
-    async fn close(&mut self, node: &Sessions) {
+    async fn close(&mut self, node: &Links) {
         self.lock = None;
         self.exclusive = None;
-        // The next connection of that process may continue the session.
+        // The next connection of that process may continue the link.
         self.place = None;
         self.lock_deadline = None;
         if let Some(name) = self.user.take().and_then(User::leave) {
@@ -444,8 +444,8 @@ impl Session {
         }
     }
 
-    /// Releases all that the session holds, because its connection has ended. Does not block.
-    pub(super) fn end(mut self, node: &Arc<Sessions>) {
+    /// Releases all that this holds, because its connection has ended. Does not block.
+    pub(super) fn end(mut self, node: &Arc<Links>) {
         node.files.runners.replace(&mut self.runner, None);
         self.lock = None;
         let places = node.replica.store().places();
@@ -454,15 +454,15 @@ impl Session {
             node.files.checker.note_activity();
         }
         if self.user.is_some() {
-            let sessions = node.clone();
-            let close = async move { self.close(&sessions).await };
+            let links = node.clone();
+            let close = async move { self.close(&links).await };
             node.replica.runtime.spawn(node.tasks.track_future(close));
         }
     }
 }
 
 /// Tells the connections of all processes about the result of a commit.
-fn publish_result(node: &Sessions, result: &Result<u64>) {
+fn publish_result(node: &Links, result: &Result<u64>) {
     let index = match result {
         Ok(index) => *index,
         Err(error) => {
@@ -478,7 +478,7 @@ fn publish_result(node: &Sessions, result: &Result<u64>) {
 }
 
 /// Checks `condition` on this replica, which first catches up if it may not know the subject yet.
-async fn check_condition(node: &Sessions, condition: &Condition, deadline: Instant) -> Result<()> {
+async fn check_condition(node: &Links, condition: &Condition, deadline: Instant) -> Result<()> {
     let system = node.replica.consensus.system_database();
     let with_index = |error: Error| error.with_index(node.replica.store().applied());
     let knows_token = condition.token <= system.applied_index();
@@ -491,7 +491,7 @@ async fn check_condition(node: &Sessions, condition: &Condition, deadline: Insta
     system.check_condition(condition).map_err(with_index)
 }
 
-async fn locate(node: &Sessions, file: Locate) -> Result<Option<String>> {
+async fn locate(node: &Links, file: Locate) -> Result<Option<String>> {
     let Locate { opened, real } = file;
     node.replica
         .on_store(move |store| store.places().discover(opened.as_ref(), real.as_ref()))
@@ -499,7 +499,7 @@ async fn locate(node: &Sessions, file: Locate) -> Result<Option<String>> {
 }
 
 /// Tells the store that a connection uses a file that is not replicated.
-async fn note_plain_file(node: &Sessions, file: PlainFile) -> Result<()> {
+async fn note_plain_file(node: &Links, file: PlainFile) -> Result<()> {
     if file.is_written {
         node.replica
             .on_store(move |store| store.written().note(file.path.as_ref(), file.owner))

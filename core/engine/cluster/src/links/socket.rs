@@ -13,10 +13,10 @@ use quorumlite_base::host::is_process_stopped;
 use quorumlite_pages::proto::{MAX_FRAME_BYTES, Reply, Request, SOCKET};
 use tracing::Instrument;
 
-use super::Sessions;
+use super::Links;
 use super::grace_period::OpenWrite;
 use super::scope::Scope;
-use super::session::Session;
+use super::server::LinkServer;
 use crate::write_lock::Ticket;
 
 /// A silent holder of the write lock loses it if its process is stopped at two checks in a row.
@@ -38,35 +38,35 @@ struct Socket {
 }
 
 /// Listens until the node closes.
-pub(super) fn listen(node: &Arc<Sessions>) {
+pub(super) fn listen(node: &Arc<Links>) {
     // The application of `quorumlite run` may enter a network namespace of its own.
     let places = node.replica.store().places();
     let acceptor = Acceptor::bind(places.dir(), SOCKET, !places.is_empty());
-    let sessions = node.clone();
+    let links = node.clone();
     let accept = acceptor.run(move |stream| {
         let process = stream.peer_process();
         let stopped = move || process.filter(|process| is_process_stopped(*process));
         let reader = FrameReader::new(MAX_FRAME_BYTES);
-        serve(&sessions, Socket { stream, reader, scope: Scope::default() }, stopped);
+        serve(&links, Socket { stream, reader, scope: Scope::default() }, stopped);
     });
     let accept = node.stop.clone().run_until_cancelled_owned(accept);
     env::spawn_tracked(&node.tasks, accept.in_current_span());
 }
 
-/// Runs a session until its connection ends or the node closes. `stopped` returns the ID of the
+/// Serves a link until its connection ends or the node closes. `stopped` returns the ID of the
 /// other process while that is stopped.
 pub(crate) fn serve(
-    sessions: &Arc<Sessions>,
+    links: &Arc<Links>,
     mut channel: impl Channel,
     stopped: impl Fn() -> Option<u32> + Send + Sync + 'static,
 ) {
-    let node = sessions.clone();
+    let node = links.clone();
     let run = async move {
-        let mut session = Session::default();
+        let mut server = LinkServer::default();
         let mut reply = None;
         let mut open_write = None;
         loop {
-            let has_lock = session.lock.is_some();
+            let has_lock = server.lock.is_some();
             if has_lock && open_write.is_none() {
                 open_write = Some(OpenWrite::new(node.replica.store()));
             }
@@ -82,23 +82,23 @@ pub(crate) fn serve(
             let request = tokio::select! {
                 biased;
                 request = &mut exchange => request,
-                Some(process) = find_stopped(&node, &stopped, session.lock.as_ref()) => {
-                    session.lock = None;
+                Some(process) = find_stopped(&node, &stopped, server.lock.as_ref()) => {
+                    server.lock = None;
                     node.peers.report_suspended_client(&process);
                     exchange.await
                 }
             };
             let Some(request) = request else { break };
-            reply = session.handle(&node, request).await;
+            reply = server.handle(&node, request).await;
         }
-        session.end(&node);
+        server.end(&node);
     };
-    env::spawn_tracked(&sessions.tasks, Eager::new(run.in_current_span()));
+    env::spawn_tracked(&links.tasks, Eager::new(run.in_current_span()));
 }
 
 /// Returns the process once it is `stopped` while it keeps the writers of a cluster from `lock`.
 async fn find_stopped(
-    node: &Sessions,
+    node: &Links,
     stopped: impl Fn() -> Option<u32>,
     lock: Option<&Ticket>,
 ) -> Option<Arc<u32>> {

@@ -1,6 +1,6 @@
 //! Serves **guests**: the processes of other users, if the node runs as root on Linux.
 //!
-//! Any user can connect, so no request reaches a session before it has been authorized here. A guest
+//! Any user can connect, so no request reaches the node before it has been authorized here. A guest
 //! that [proves](quorumlite_pages::guest) that it may write a database file may use that database as
 //! SQLite does, and nothing else. A denied request ends the connection.
 
@@ -25,7 +25,7 @@ use tokio::io::Interest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::Instrument;
 
-use super::Sessions;
+use super::Links;
 use super::scope::{Scope, changes, denied};
 use super::socket::{Channel, serve};
 
@@ -53,7 +53,7 @@ struct Guest {
 }
 
 /// Listens until the node closes, if it has places and runs as root.
-pub(super) fn listen(node: &Arc<Sessions>) {
+pub(super) fn listen(node: &Arc<Links>) {
     let places = node.replica.store().places();
     if places.is_empty() || !exposed::protect(places.dir()) {
         return;
@@ -62,7 +62,7 @@ pub(super) fn listen(node: &Arc<Sessions>) {
     env::spawn_tracked(&node.tasks, accept.in_current_span());
 }
 
-async fn accept(node: Arc<Sessions>) {
+async fn accept(node: Arc<Links>) {
     let store = node.replica.store();
     let listener = bind(store).await;
     let mut limits = BTreeMap::<u32, Arc<Semaphore>>::new();
