@@ -31,7 +31,7 @@ use crate::types::{Membership, Metrics, NodeId, TypeConfig, Vote};
 
 /// The timeouts for stepping down: in total, and for each candidate.
 const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(1);
-const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(500);
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the target of a transfer may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a transfer waits for the read leases to be given up. The next leader waits for the
@@ -426,13 +426,13 @@ async fn step_down_avoiding(raft: &Raft, client: &Client, timing: Timing, mut as
                 }
             }
         };
-        if env::timeout(TAKEOVER_TIMEOUT, taken_over).await.is_ok() {
+        if env::timeout(SUCCESSOR_TIMEOUT, taken_over).await.is_ok() {
             // Stay until the new leader's first entry arrives. If a third node is down, the leader
             // needs this node to commit that entry and so make acknowledged writes visible.
             let begun = async {
                 while log.borrow_watched().last_log_index <= end && log.changed().await.is_ok() {}
             };
-            _ = env::timeout(TAKEOVER_TIMEOUT, begun).await;
+            _ = env::timeout(SUCCESSOR_TIMEOUT, begun).await;
             return;
         }
         asked.push(next);

@@ -289,7 +289,7 @@ impl Worker {
         let index = &self.replica.index;
         let is_source = self.is_standalone && index.is_source(&self.claims.identities());
         index.set_source(&if is_source { self.claims.identities() } else { Identities::new() })?;
-        let purpose = if is_source { Purpose::FillGaps } else { Purpose::Takeover };
+        let purpose = if is_source { Purpose::FillGaps } else { Purpose::Activation };
         self.replica.strays.clear();
         self.mirror(&database, true, purpose, &|| events.check_running())?;
         if self.is_standalone {

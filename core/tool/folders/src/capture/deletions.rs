@@ -20,7 +20,7 @@ const REPORT_INTERVAL: i64 = seconds(3600);
 /// Deleting one large file can take longer than the gap, so this much time always counts.
 const MIN_REMOVAL_TIME: i64 = seconds(5);
 /// A new instance reports the deletions of this much time before it.
-const TAKEOVER_TIME: i64 = seconds(60);
+const LOOK_BACK_TIME: i64 = seconds(60);
 
 /// What one batch has deleted.
 #[derive(Default)]
@@ -84,7 +84,7 @@ pub(crate) fn warn_of_recent_deletions(database: &Database, places: &Places) -> 
     let sql =
         "SELECT last_path FROM entry WHERE deleted >= ? AND modified < deleted - ? AND kind = ?
                LIMIT 1 OFFSET ?";
-    let values = [stat::now() - TAKEOVER_TIME, MIN_AGE, Kind::File as i64, MANY as i64 - 1];
+    let values = [stat::now() - LOOK_BACK_TIME, MIN_AGE, Kind::File as i64, MANY as i64 - 1];
     database.for_each(sql, values, |row| read_path(row, 0).map(|path| warn(&path, places)))
 }
 

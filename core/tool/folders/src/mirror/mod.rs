@@ -39,7 +39,7 @@ pub(crate) enum Purpose {
     /// Some files are [deferred](Mirror::is_deferred).
     Standby,
     /// The application starts next.
-    Takeover,
+    Activation,
     /// The same, but all that is on the disk stays as it is.
     FillGaps,
 }
