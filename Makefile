@@ -23,7 +23,7 @@ KOTLIN := bindings-uniffi/kotlin
 SWIFT := bindings-uniffi/swift
 CONSOLE := core/http/console
 CONSOLE_TOOLS := $(CONSOLE)/node_modules/.package-lock.json
-PYTHON_FOLDERS := bindings-python docs/site examples/demo examples/mixed examples/python tests tools
+PYTHON_FOLDERS := bindings-python core/tool/tests docs/site examples/demo examples/mixed examples/python tests tools
 # The sources that pass strict mypy. Add each new one.
 TYPED_PYTHON := $(addprefix python/quorumlite/,_rebuild.py django/schema.py)
 
@@ -287,33 +287,15 @@ python-test: python-build ## Test the Python package (PYTEST_FLAGS='-k fork')
 python-test-client: python-build ## Run Python's conformance cases in a client process
 	export QUORUMLITE_TEST_CLIENT=1; $(PYTEST) tests/test_conformance.py -m 'not release and not slow' -k 'test_standalone and disk'
 
-python-test-release: python-release $(TOOLS)/consul $(TOOLS)/etcd ## Run all Python tests on an optimized build
-	export QUORUMLITE_DIFFERENTIAL_SEEDS=30; $(PYTEST)
+python-test-release: python-release ## Run all Python tests on an optimized build
+	$(PYTEST)
 
-python-test-free-threaded: ## Test the Python package without a GIL (FREE_THREADED_PYTHON)
+python-test-free-threaded: ## Test the Python package and its tool without a GIL (FREE_THREADED_PYTHON)
 	$(FREE_THREADED_PYTHON) -c 'import sys; sys._is_gil_enabled() and sys.exit("this interpreter has a GIL")'
 	$(FREE_THREADED_PYTHON) -m venv .venv-free-threaded
 	PYO3_PYTHON=$(FREE_THREADED) $(FREE_THREADED) -m pip install --quiet --force-reinstall ./bindings-python 'pytest>=9.2'
 	cd bindings-python && $(FREE_THREADED) -m pytest --ignore tests/test_types.py $(PYTEST_FLAGS)
-
-discovery-test: python-build $(TOOLS)/consul $(TOOLS)/etcd ## Form clusters through dnsmasq (as root), Consul and etcd
-	$(PYTEST) tests/test_discovery.py
-
-files-test: python-build ## Mix commits, file operations and faults under `run` (QUORUMLITE_FILE_STEPS=2000, QUORUMLITE_FILE_SEED=1)
-	export QUORUMLITE_FILE_STEPS=$(or $(QUORUMLITE_FILE_STEPS),2000); $(PYTEST) --capture=no tests/test_run_model.py
-
-folders-test: python-build ## Mix ordinary files, commits, kills and power cuts under `run --files` (QUORUMLITE_FOLDER_FAULTS=200, QUORUMLITE_FOLDER_SEED=1)
-	export QUORUMLITE_FOLDER_FAULTS=$(or $(QUORUMLITE_FOLDER_FAULTS),200); $(PYTEST) --capture=no tests/test_run_folders_model.py
-
-# Root reaches its files in another way if other users can change their paths (core/engine/base/src/host/exposed.rs).
-# It then refuses to roll a hot journal back, which one test expects.
-root-test: python-build ## Run the tests of `run` in a folder that other users can change, as root
-	if [ $$(id -u) != 0 ]; then echo "SKIPPED: make root-test (needs root)" | tee -a $${QUORUMLITE_SKIP_LOG:-/dev/null}; exit; fi; \
-	folder=$$(mktemp -d) && trap 'rm -rf $$folder' EXIT && chmod 777 $$folder && \
-	$(PYTEST) --basetemp $$folder/tests -m 'not release' -k 'not unfinished_transaction_of_a_new_file' tests/test_run*.py
-
-vfs-memory-test: python-build ## Run the differential test of the VFS under Valgrind (QUORUMLITE_DIFFERENTIAL_SEEDS=15)
-	export QUORUMLITE_VALGRIND=1; $(PYTEST) tests/test_pages_differential.py
+	cd core/tool/tests && $(FREE_THREADED) -m pytest $(PYTEST_FLAGS)
 
 python-suites: python-release ## Compare the tests of Django, SQLAlchemy and sqlite-utils with SQLite (SUITES='django --all')
 	$(PIP) hypothesis sqlite-utils==4.4
@@ -390,5 +372,5 @@ swift-test: swift-build $(STAMPS)/wheel-tools ## Test the Swift package
 	$(SWIFT_RUN) env QUORUMLITE_CASES=$(TARGET)/swift/cases.json $(SWIFT_TEST_ENV) swift test \
 		--package-path $(SWIFT) --scratch-path $(TARGET)/swift/package --disable-swift-testing $(SWIFT_TEST_FLAGS)
 
-include core/targets.mk core/http/targets.mk docs/targets.mk tools/packaging/targets.mk
+include core/targets.mk core/http/targets.mk core/tool/targets.mk docs/targets.mk tools/packaging/targets.mk
 include tests/apps/targets.mk tests/benchmarks/targets.mk

@@ -52,6 +52,7 @@ def python(dist, home):
     run(*pip, "pytest>=9.2")
     shutil.copytree(ROOT / "tests/conformance", home / "tests/conformance")
     shutil.copytree(ROOT / "bindings-python/tests", home / "python/tests")
+    shutil.copytree(ROOT / "tests/support", home / "python/tests", dirs_exist_ok=True)
     run(interpreter, "-m", "pytest", "--quiet", "python/tests/test_conformance.py", cwd=home)
 
 

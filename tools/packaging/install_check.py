@@ -45,6 +45,7 @@ def bring_python_tests(machine, tests, *more):
     """Copies the tests and pytest into the home directory and returns the test files."""
     shutil.copytree(ROOT / "tests/conformance", machine.home / "tests/conformance")
     shutil.copytree(ROOT / "bindings-python/tests", machine.home / "python/tests")
+    shutil.copytree(ROOT / "tests/support", machine.home / "python/tests", dirs_exist_ok=True)
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile"]
     run(*pip, "--target", machine.home / "pytest", "pytest>=9.2", *more)
     return " ".join(f"python/tests/test_{name}.py" for name in tests)

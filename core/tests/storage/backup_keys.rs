@@ -1,5 +1,5 @@
 //! Backup files that are encrypted with a key. That no plain copy reaches their disk is checked in
-//! `bindings-python/tests/test_encryption.py`.
+//! `core/tool/tests/test_encryption.py`.
 
 use std::fs;
 use std::path::Path;
