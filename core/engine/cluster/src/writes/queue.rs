@@ -547,7 +547,7 @@ mod tests {
             (0..count).map(|_| Identified::new(receipt.clone(), Arc::new([]), Vec::new(), false));
         let (reply, answer) = oneshot::channel();
         let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-        queue.push(Job::new(writes.collect(), env::now() + env::FOREVER, reply, permit));
+        queue.push(Job::new(writes.collect(), env::now() + env::FOREVER, reply, permit, false));
         answer
     }
 
