@@ -24,7 +24,8 @@ export function stageRust(stage) {
     cpSync(join(PACKAGE, name), join(stage, "bindings-node", name), { recursive: true });
   }
   // Cargo reads the manifest of core/sim/disk, although only tests depend on it.
-  const unneeded = /^core(.tool|.tool.cli|.http)?.tests$|^core.sim.(?!disk)|^core.http.console.(?!dist)/;
+  const unneeded =
+    /^core(.tool|.tool.cli|.http)?.tests$|^core.sim.(?!disk)|^core.http.console.(?!dist)/;
   const filter = (path) => !unneeded.test(relative(ROOT, path));
   cpSync(join(ROOT, "core"), join(stage, "core"), { recursive: true, dereference: true, filter });
 }

@@ -13,7 +13,7 @@ from pathlib import Path
 
 
 def read_modules(root):
-    """Maps each module, such as ("core/engine/log", "writer"), to its code without comments and tests."""
+    """Maps each module, such as ("core/http", "routes"), to its code without comments and tests."""
     modules = defaultdict(str)
     for pattern in ("*/src", "core/*/src", "core/*/*/src", "tests/*/src", "tools/*/src"):
         for src in sorted(root.glob(pattern)):

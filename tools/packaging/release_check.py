@@ -37,6 +37,7 @@ DOCUMENTS = [
     "docs/**/*.md",
     "*/README.md",
     "bindings-uniffi/*/README.md",
+    "core/*/README.md",
     "core/tool/*/README.md",
     "tests/*/README.md",
 ]

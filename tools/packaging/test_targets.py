@@ -25,4 +25,6 @@ def tool_dependencies(package):
 def test_the_packages_share_one_compilation_of_the_core():
     expected = tool_dependencies("quorumlite-cli")
     for binding in "python", "node", "uniffi":
-        assert tool_dependencies(f"quorumlite-{binding}") == expected, "see core/tool/cli/Cargo.toml"
+        assert tool_dependencies(f"quorumlite-{binding}") == expected, (
+            "see core/tool/cli/Cargo.toml"
+        )
