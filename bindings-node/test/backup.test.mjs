@@ -113,7 +113,7 @@ test("point-in-time recovery from automatic backups", { timeout: 60_000 }, async
   while (Date.now() <= toTime.getTime()) await sleep(1);
   await node.execute("DELETE FROM t");
   await backedUp();
-  assert.equal(node.status().backupError, null);
+  assert.ok(node.status().problems.every(({ code }) => code !== "BACKUPS_FAILING"));
   for (const [goal, rows] of [
     [{}, 0],
     [{ toIndex }, 1],

@@ -10,6 +10,7 @@ import quorumlite
 from authority import Authority
 from conftest import HANG, find_free_port
 from machines import TOOL, eventually
+from problems import problem
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="OpenSSL")]
 
@@ -42,7 +43,7 @@ def test_health_warns_of_a_certificate_and_fails_once_it_has_expired(tmp_path: P
         assert "quorumlite_certificate_remaining_seconds" in node.metrics_text()
 
         authority.issue("n1", days=90)
-        eventually(lambda: node.status().certificate_warning is None)
+        eventually(lambda: problem(node.status(), "CERTIFICATE_EXPIRY") is None)
         code, output = health()
         assert code == 0
         assert "a certificate in" not in output
@@ -58,7 +59,7 @@ def test_the_certificate_for_https_is_watched(tmp_path: Path, has_peer_certifica
         options |= {"ca": authority.ca, "listen": f"127.0.0.1:{find_free_port()}"}
     with quorumlite.open(tmp_path / "data", **options) as node:
         assert 9 * DAY < (node.status().certificate_seconds_left or 0) <= 10 * DAY + 1
-        assert f"{cert} expires within 1" in str(node.status().certificate_warning)
+        assert f"{cert} expires within 1" in str(problem(node.status(), "CERTIFICATE_EXPIRY"))
 
         authority.issue("web", days=0)
         eventually(lambda: node.status().certificate_seconds_left == 0)
@@ -68,6 +69,6 @@ def test_the_certificate_for_https_is_watched(tmp_path: Path, has_peer_certifica
         assert f"{cert} has expired, so HTTPS clients" in done.stdout + done.stderr
 
         authority.issue("web", days=90)
-        eventually(lambda: node.status().certificate_warning is None)
+        eventually(lambda: problem(node.status(), "CERTIFICATE_EXPIRY") is None)
         days = round((node.status().certificate_seconds_left or 0) / DAY)
         assert days == (60 if has_peer_certificate else 90)

@@ -12,6 +12,7 @@ import pytest
 import quorumlite
 import quorumlite.dbapi2
 from conftest import HANG, RunPython, check, until
+from problems import problem
 
 
 def test_quick_start(run_python: RunPython) -> None:
@@ -86,7 +87,7 @@ def test_status_and_members(node: quorumlite.Node) -> None:
     assert status.address is None
     assert status.applied_index <= status.commit_index <= status.last_log_index
     assert [m.node_id for m in status.members] == [status.node_id]
-    assert status.last_refusal is None
+    assert problem(status, "PEER_REFUSED") is None
     assert status.snapshot is None
     assert status.checked_index == 0
     (member,) = node.members()
@@ -110,8 +111,8 @@ def test_status_reports_refused_peers(tmp_path: Path, free_port: Callable[[], in
             )
         assert refused.value.code == "FORBIDDEN_CREDENTIALS"
         # The refusal is recorded after the peer gets its response.
-        until(lambda: a.status().last_refusal)
-        refusal = a.status().last_refusal
+        until(lambda: problem(a.status(), "PEER_REFUSED"))
+        refusal = problem(a.status(), "PEER_REFUSED")
         assert refusal is not None
         assert "secret" in refusal
 

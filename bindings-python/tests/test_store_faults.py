@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import quorumlite
 from conftest import HANG, find_free_port, until
+from problems import problem
 from quorumlite import Backups, Restore
 from test_stores import SERVER, Child
 
@@ -134,8 +135,8 @@ def test_checksums_are_sent_only_to_a_bucket_that_demands_them(
     bucket.refuse = refuse
     fill(tmp_path, size)
     with quorumlite.open(tmp_path, backups=Backups(bucket.url, options=bucket.options)) as node:
-        until(lambda: node.status().backup_index or node.status().backup_error)
-        assert node.status().backup_error is None
+        until(lambda: node.status().backup_index or problem(node.status(), "BACKUPS_FAILING"))
+        assert problem(node.status(), "BACKUPS_FAILING") is None
         node.execute("INSERT INTO t VALUES ('a')")
         backed_up(node)
     assert bucket.restored("SELECT sum(length(a)) FROM t") == size + 1
@@ -171,7 +172,9 @@ def test_a_backup_in_glacier_is_replaced(bucket: Bucket, tmp_path: Path, frozen:
     bucket.requests.clear()
     with quorumlite.open(tmp_path, backups=backups) as node:
         until(lambda: any(r.method == "PUT" and "/log-" not in r.path for r in bucket.requests))
-        until(lambda: node.status().backup_index and node.status().backup_error is None)
+        until(
+            lambda: node.status().backup_index and problem(node.status(), "BACKUPS_FAILING") is None
+        )
     assert bucket.restored("SELECT count(*) FROM t") == 1
 
 
@@ -236,7 +239,7 @@ def test_routine_checks_list_only_the_log_after_the_last_full_backup(
             bucket.requests.clear()
             until(lambda: checks() >= 2)
         assert not any("continuation-token" in request.path for request in bucket.requests)
-        assert node.status().backup_error is None
+        assert problem(node.status(), "BACKUPS_FAILING") is None
 
 
 def test_uploads_continue_while_old_backups_are_deleted(bucket: Bucket) -> None:

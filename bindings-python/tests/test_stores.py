@@ -19,6 +19,7 @@ from typing import Any
 import pytest
 import quorumlite
 from conftest import HANG, find_free_port, until
+from problems import problem
 from quorumlite import Backups, Restore, aio
 
 KEY = "a key that nobody guesses"
@@ -141,8 +142,8 @@ def test_wrong_credentials_are_reported_and_not_repeated(s3: Child) -> None:
     options = s3.first | {"secret_access_key": "not the right one"}
     backups = Backups("s3://guarded", options=options)
     with quorumlite.open(":memory:", backups=backups) as node:
-        until(lambda: node.status().backup_error)
-        error = str(node.status().backup_error)
+        until(lambda: problem(node.status(), "BACKUPS_FAILING"))
+        error = str(problem(node.status(), "BACKUPS_FAILING"))
         node.execute("CREATE TABLE t(a)")
     assert error.startswith("FORBIDDEN_CREDENTIALS: s3://guarded")
     assert "SignatureDoesNotMatch" in error
@@ -154,14 +155,14 @@ def test_wrong_credentials_are_reported_and_not_repeated(s3: Child) -> None:
 def test_waits_for_a_missing_bucket(s3: Child) -> None:
     backups = Backups("s3://late", options=s3.first, interval=0.01, keep=1)
     with quorumlite.open(":memory:", backups=backups) as node:
-        until(lambda: node.status().backup_error)
-        assert "NoSuchBucket" in str(node.status().backup_error)
+        until(lambda: problem(node.status(), "BACKUPS_FAILING"))
+        assert "NoSuchBucket" in str(problem(node.status(), "BACKUPS_FAILING"))
         s3.ask("s3.create_bucket('late', 'us-east-1')")
         until(lambda: node.status().backup_index)
         (first,) = s3.ask("list(s3.get_bucket('late').keys)")
         node.execute("CREATE TABLE t(a)")
         until(lambda: first not in s3.ask("list(s3.get_bucket('late').keys)"))
-        until(lambda: node.status().backup_error is None)
+        until(lambda: problem(node.status(), "BACKUPS_FAILING") is None)
 
 
 @contextlib.contextmanager

@@ -108,6 +108,7 @@ pub use quorumlite_base::changes::{Change, ChangeOp, Commit, FeedOptions, Webhoo
 pub use quorumlite_base::consistency::Consistency;
 pub use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 pub use quorumlite_base::events::{Event, EventKind, EventStream};
+pub use quorumlite_base::problem::{Problem, ProblemCode, ProblemSeverity};
 pub use quorumlite_base::role::Role;
 pub use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 pub use quorumlite_base::statement::{ExecuteResult, Params, Row, Rows, Statement};

@@ -19,7 +19,11 @@ ENUM_FILES = {
     "BackupFormat": "src/api/backup/make.rs",
 }
 # Enums that may gain variants, and are therefore strings outside Rust.
-LABEL_FILES = {"EventKind": "engine/base/src/events.rs", "Severity": "engine/cluster/src/check.rs"}
+LABEL_FILES = {
+    "EventKind": "engine/base/src/events.rs",
+    "Severity": "engine/cluster/src/check.rs",
+    "ProblemSeverity": "engine/base/src/problem.rs",
+}
 # Structs that an application passes to `open`. The first field is required.
 INPUT_FILES = {
     "Config": "engine/cluster/src/config/mod.rs",
@@ -37,6 +41,7 @@ CALL_FILES = {
 # Structs that the core returns.
 OUTPUT_FILES = {
     "Status": "engine/base/src/status.rs",
+    "Problem": "engine/base/src/problem.rs",
     "Member": "engine/base/src/status.rs",
     "SnapshotProgress": "engine/base/src/status.rs",
     "FeedInfo": "engine/base/src/status.rs",

@@ -1,6 +1,6 @@
 """Markdown: the reference page for options and status."""
 
-from definitions import INPUTS, OUTPUTS, Field
+from definitions import INPUTS, OUTPUTS, Field, read_enum
 from style import Style
 
 STYLE = Style(lambda name: name, "None")
@@ -28,6 +28,14 @@ def type_of(field: Field) -> str:
     return f"list of {name}" if field.repeated else name
 
 
+def problem_codes():
+    codes = read_enum("ProblemCode", "engine/base/src/problem.rs")
+    yield f"\n### Problem codes\n\n{STYLE.doc(codes)}\n"
+    yield "| code | severity and meaning |\n|---|---|"
+    for code in codes.fields:
+        yield f"| `{code.name.upper()}` | {STYLE.doc(code)} |"
+
+
 def page():
     yield INTRODUCTION
     for struct in (INPUTS | OUTPUTS).values():
@@ -35,6 +43,8 @@ def page():
         yield "| name | type | description |\n|---|---|---|"
         for field in struct.fields:
             yield f"| `{field.name}` | {type_of(field)} | {STYLE.doc(field)}{field.default_note} |"
+        if struct.name == "Problem":
+            yield from problem_codes()
 
 
 FILES = {"docs/reference/options.md": page}

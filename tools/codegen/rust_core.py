@@ -1,4 +1,4 @@
-"""Rust: the options and results of the command line tool, HTTP, URLs and the local protocol."""
+"""Rust: the options of the command line tool and of URLs, and the local protocol."""
 
 import zlib
 from dataclasses import replace
@@ -7,8 +7,7 @@ from definitions import CALLS, CONFIG, OPTIONS, OUTPUTS, Field
 from rust_structs import PLAIN, Copies, assign, impl_from
 from style import Style, wrap
 
-STATUS = ["Status", "Member", "SnapshotProgress", "FeedInfo", "TokenInfo"]
-JSON = Copies("#[derive(serde::Serialize)] pub", PLAIN)
+STATUS = ["Status", "Problem", "Member", "SnapshotProgress", "FeedInfo", "TokenInfo"]
 
 # core/tool/cli/src/node_options.rs declares these, because the tool treats them specially.
 OWN_FLAGS = {
@@ -39,6 +38,7 @@ PROTOBUF_TYPES = {
 FROM_PROTOBUF = {
     "&str": "intern",
     "Role": "{}.parse().unwrap_or(Role::Learner)",
+    "ProblemSeverity": "ProblemSeverity::from_name(&{}).unwrap_or(ProblemSeverity::Warning)",
     "Rights": "{}.parse().unwrap_or(Rights::Write)",
 }
 
@@ -97,11 +97,6 @@ def cli():
     for option in options:
         yield assign(CONFIG, option, flag_value(option))
     yield "out }}"
-    yield from JSON.outputs([*STATUS, "CheckReport", "Finding", "Recovery"])
-
-
-def http():
-    yield from JSON.outputs(STATUS)
 
 
 def prost_attribute(field: Field) -> str:
@@ -134,6 +129,7 @@ def option_to_protobuf(field: Field) -> str:
 
 
 def protocol():
+    yield "use quorumlite_base::problem::ProblemSeverity;"
     yield "use quorumlite_base::role::Role;\nuse quorumlite_base::token::Rights;"
     yield "\nuse super::intern;\nuse crate::ipc::protocol::{from_micros, to_micros};"
     head = "#[derive(Clone, PartialEq, prost::Message)] pub(crate)"
@@ -177,6 +173,5 @@ def url():
 FILES = {
     "core/src/api/driver/generated.rs": url,
     "core/tool/cli/src/generated.rs": cli,
-    "core/http/src/cluster/generated.rs": http,
     "core/src/ipc/protocol/status/generated.rs": protocol,
 }

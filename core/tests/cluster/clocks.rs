@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use quorumlite::{Config, ErrorKind, FeedOptions, Node};
+use quorumlite::{Config, ErrorKind, FeedOptions, Node, ProblemCode};
 
 use crate::support::{equal_content, eventually, free_address, member};
 
@@ -43,10 +43,11 @@ async fn time_that_ran_ahead_can_be_reset() {
 
     let node = Node::open(config()).await.expect("it opens");
     assert!(written(&node).await >= future, "never back by itself");
-    let warning = node.status().expect("a status").clock_warning.expect("a warning");
+    let warning =
+        node.status().expect("a status").problem(ProblemCode::ClockSkew).expect("a warning");
     assert!(warning.contains("reset_clock()"), "{warning}");
     node.reset_clock(None).await.expect("it goes back");
-    assert_eq!(node.status().expect("a status").clock_warning, None);
+    assert_eq!(node.status().expect("a status").problem(ProblemCode::ClockSkew), None);
     assert!((written(&node).await - now()).abs() < 60);
     node.close().await.expect("it closes");
     // The reset persists.
@@ -69,14 +70,16 @@ async fn a_leader_whose_clock_is_ahead_uses_the_time_of_the_others() {
         nodes.push(Node::open(config).await.expect("it opens"));
     }
     create(&nodes[0]).await;
-    let warning =
-        eventually("a warning", || async { nodes[2].status().expect("a status").clock_warning })
-            .await;
+    let warning = eventually("a warning", || async {
+        nodes[2].status().expect("a status").problem(ProblemCode::ClockSkew)
+    })
+    .await;
     assert!(warning.contains("of n3 is") && warning.contains("ahead of most members"), "{warning}");
     nodes[0].transfer_leadership("n3", None).await.expect("it leads");
     assert!((written(&nodes[2]).await - now()).abs() < 60);
     nodes[0].members().await.expect("a poll");
-    let warning = nodes[0].status().expect("a status").clock_warning.expect("a warning");
+    let warning =
+        nodes[0].status().expect("a status").problem(ProblemCode::ClockSkew).expect("a warning");
     assert!(warning.contains("of n3 is"), "{warning}");
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
     for node in &nodes {
@@ -103,7 +106,11 @@ async fn the_earlier_of_two_clocks_is_used() {
     second.transfer_leadership("n2", None).await.expect("it leads");
     second.reset_clock(None).await.expect("it goes back to the clock of the second");
     let warning = eventually("the clocks were compared", || async {
-        first.status().expect("a status").clock_warning.filter(|w| w.contains("whichever"))
+        first
+            .status()
+            .expect("a status")
+            .problem(ProblemCode::ClockSkew)
+            .filter(|w| w.contains("whichever"))
     })
     .await;
     assert!(warning.contains("of n1 is") && warning.contains("ahead of that of n2"), "{warning}");
@@ -159,7 +166,13 @@ mod leases {
                         feeds.push(node.feed("f").await.unwrap());
                         feeds[0].next(Some(TEST_TIMEOUT)).await.unwrap().expect("a commit");
                     }
-                    _ => return node.status().unwrap().clock_warning.unwrap_or_default(),
+                    _ => {
+                        return node
+                            .status()
+                            .unwrap()
+                            .problem(ProblemCode::ClockSkew)
+                            .unwrap_or_default();
+                    }
                 }
                 String::new()
             })

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite::{Config, Consistency, Node, Result, WriteOptions};
+use quorumlite::{Config, Consistency, Node, ProblemCode, Result, WriteOptions};
 
 use crate::support::files::{MAIN, SYSTEM, flip_bit};
 use crate::support::sessions::fails;
@@ -121,8 +121,10 @@ async fn a_damaged_system_database_gives_no_wrong_result_and_is_repaired() {
     let victim = &cluster.nodes[2];
     victim.transfer_leadership("n3", None).await.unwrap();
     assert_eq!(write(victim).await, first);
-    eventually("a repair", || async { victim.status().unwrap().damage.is_none().then_some(()) })
-        .await;
+    eventually("a repair", || async {
+        victim.status().unwrap().problem(ProblemCode::Damaged).is_none().then_some(())
+    })
+    .await;
     finish(cluster, 2).await;
 }
 
@@ -141,7 +143,13 @@ async fn the_only_copy_is_refused_and_kept_until_the_right_file_is_back() {
     for error in [value(&node).await.unwrap_err(), node.execute(WRITE, ()).await.unwrap_err()] {
         assert_eq!(error.code().as_str(), "CORRUPTION_PAGES", "{error}");
     }
-    assert!(node.status().unwrap().database_warning.unwrap().contains("restore a backup"));
+    assert!(
+        node.status()
+            .unwrap()
+            .problem(ProblemCode::DatabaseAttention)
+            .unwrap()
+            .contains("restore a backup")
+    );
     node.close().await.unwrap();
     assert!(fs::read(&file).unwrap() == damaged, "the file was changed");
 

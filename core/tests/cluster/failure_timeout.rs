@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use quorumlite::ProblemCode;
 use quorumlite::params;
 
 use crate::support::eventually;
@@ -61,7 +62,7 @@ async fn members_with_different_timeouts_work_together_and_say_so() {
             || async { (number(&session, "SELECT count(*) FROM t").await == 9).then_some(()) };
         eventually("all rows", count).await;
         let warning = || async {
-            let warning = node.status().unwrap().options_warning?;
+            let warning = node.status().unwrap().problem(ProblemCode::OptionsDiffer)?;
             warning.contains("failure_timeout is not set on third-node").then_some(())
         };
         eventually("the warning", warning).await;

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite::{Config, Consistency, ErrorKind, Node};
+use quorumlite::{Config, Consistency, ErrorKind, Node, ProblemCode};
 
 use crate::support::{
     ENDLESS_TIMEOUT, TEST_TIMEOUT, equal_content, eventually, free_address, integer, member, query,
@@ -98,7 +98,8 @@ async fn a_node_of_another_build_may_not_join() {
         );
         assert!(error.message().contains(advice), "{error}");
         // The refusal is recorded after the peer disconnects.
-        let noted = || async { first.status().expect("a status").last_refusal };
+        let noted =
+            || async { first.status().expect("a status").problem(ProblemCode::PeerRefused) };
         let refusal = eventually("a refusal", noted).await;
         assert!(refusal.contains("do not replicate"), "{refusal}");
     }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use quorumlite::{Config, Error, Node};
+use quorumlite::{Config, Error, Node, ProblemCode};
 
 use crate::support::{Cluster, SECRET, equal_content, eventually, free_address, integer, member};
 
@@ -118,7 +118,10 @@ async fn a_claim_stops_neither_an_outsider_nor_a_cluster_that_has_had_members() 
 
 /// Waits until `node` has refused the old cluster, writes, and closes it.
 async fn assert_keeps_running(node: &Node) {
-    eventually("the old cluster calls", || async { node.status().unwrap().last_refusal }).await;
+    eventually("the old cluster calls", || async {
+        node.status().unwrap().problem(ProblemCode::PeerRefused)
+    })
+    .await;
     node.execute("CREATE TABLE mine(x)", ()).await.unwrap();
     node.close().await.unwrap();
 }

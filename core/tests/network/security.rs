@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite::{Config, Consistency, Error, ErrorKind, Node, Role, params};
+use quorumlite::{Config, Consistency, Error, ErrorKind, Node, ProblemCode, Role, params};
 
 use crate::support::authority::Authority;
 use crate::support::{
@@ -34,7 +34,7 @@ async fn refused(config: Config, code: &str) -> Error {
 /// Waits until the member's last reported refusal contains `reason`, and returns it.
 async fn last_refusal(member: &Node, reason: &str) -> String {
     eventually("the refusal in the member's status", || async {
-        member.status().unwrap().last_refusal.filter(|r| r.contains(reason))
+        member.status().unwrap().problem(ProblemCode::PeerRefused).filter(|r| r.contains(reason))
     })
     .await
 }

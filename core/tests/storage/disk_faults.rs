@@ -7,7 +7,7 @@
 
 use std::path::PathBuf;
 
-use quorumlite::{Config, Consistency, Error, ErrorKind, Node, params};
+use quorumlite::{Config, Consistency, Error, ErrorKind, Node, ProblemCode, params};
 
 use crate::support::small_disk::SmallDisk;
 use crate::support::{equal_content, eventually, free_address, integer, member, query};
@@ -87,7 +87,8 @@ async fn a_member_whose_disk_fills_restarts_and_catches_up() {
     for _ in 0..20 {
         nodes[0].execute("INSERT INTO t(x) VALUES (?)", params![vec![1; 500_000]]).await.unwrap();
     }
-    eventually("it warns", || async { nodes[2].status().unwrap().space_warning }).await;
+    eventually("it warns", || async { nodes[2].status().unwrap().problem(ProblemCode::LowSpace) })
+        .await;
     assert_ne!(nodes[2].status().unwrap().state, "stopped");
     nodes[2].close().await.unwrap();
     small.set("size=1g", 0).unwrap();

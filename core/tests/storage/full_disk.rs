@@ -8,7 +8,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite::{BackupOptions, Config, Consistency, Error, Node, SessionOptions, params};
+use quorumlite::{
+    BackupOptions, Config, Consistency, Error, Node, ProblemCode, SessionOptions, params,
+};
 
 use crate::support::process::{Processes, serve, setup};
 use crate::support::small_disk::SmallDisk;
@@ -69,10 +71,16 @@ async fn the_quota_refuses_growth_but_not_deletion() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path()).max_database_bytes(1_000_000)).await.unwrap();
     node.execute(CREATE, ()).await.unwrap();
-    assert_eq!(node.status().unwrap().space_warning, None);
+    assert_eq!(node.status().unwrap().problem(ProblemCode::LowSpace), None);
     let rows = fill(&node).await;
     assert!((8..=9).contains(&rows), "{rows}");
-    assert!(node.status().unwrap().space_warning.unwrap().contains("max_database_bytes"));
+    assert!(
+        node.status()
+            .unwrap()
+            .problem(ProblemCode::LowSpace)
+            .unwrap()
+            .contains("max_database_bytes")
+    );
     node.execute(CREATE, ()).await.unwrap();
     let copy = node.execute("CREATE TABLE IF NOT EXISTS u AS SELECT * FROM t", ()).await;
     assert_full(&copy.unwrap_err());
@@ -80,7 +88,7 @@ async fn the_quota_refuses_growth_but_not_deletion() {
     node.execute("DELETE FROM t WHERE id > 1", ()).await.unwrap();
     assert_recovers(&node).await;
     node.execute("VACUUM", ()).await.unwrap();
-    assert_eq!(node.status().unwrap().space_warning, None);
+    assert_eq!(node.status().unwrap().problem(ProblemCode::LowSpace), None);
     node.close().await.unwrap();
 }
 
@@ -103,7 +111,7 @@ async fn a_node_restarts_on_a_disk_that_another_program_filled() {
 
     let node = Node::open(Config::new(&data)).await.unwrap();
     assert_full(&insert(&node).await.unwrap_err());
-    assert!(node.status().unwrap().space_warning.is_some());
+    assert!(node.status().unwrap().problem(ProblemCode::LowSpace).is_some());
     assert_rows(&node, 10).await;
     node.backup_to(std::io::sink(), BackupOptions::default()).await.unwrap();
     assert_recovers(&node).await;
@@ -197,10 +205,13 @@ async fn a_follower_without_space_for_its_log_reports_that_and_blocks_no_writer(
     let status = eventually("another member reports it", || async {
         nodes[1].members().await.unwrap();
         let status = nodes[1].status().unwrap();
-        status.space_warning.as_ref()?.starts_with("on n2, the disk is full").then_some(status)
+        status
+            .problem(ProblemCode::LowSpace)?
+            .starts_with("on n2, the disk is full")
+            .then_some(status)
     })
     .await;
-    assert!(status.failover_warning.unwrap().contains("n2"));
+    assert!(status.problem(ProblemCode::NoFailover).unwrap().contains("n2"));
     assert!(nodes[1].metrics_text().unwrap().contains("failures_tolerated{node=\"n1\"} 0"));
 
     // At this level, the transaction asks for the write lock without catching up first.

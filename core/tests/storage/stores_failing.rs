@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use quorumlite::{Backups, Config, Event, EventKind, Node, Restore};
+use quorumlite::{Backups, Config, Event, EventKind, Node, ProblemCode, Restore};
 
 use crate::stores::{backed_up, listed, objects, open, patient, quick, restored, run, url};
 use crate::support::{TEST_TIMEOUT, eventually};
@@ -14,11 +14,16 @@ pub const LARGE: &str = "CREATE TABLE big AS WITH n(i) AS (SELECT 1 UNION ALL SE
                          LIMIT 11) SELECT randomblob(1000000) FROM n";
 
 pub async fn failure(node: &Node) -> String {
-    eventually("a failure", || async { node.status().unwrap().backup_error }).await
+    eventually("a failure", || async {
+        node.status().unwrap().problem(ProblemCode::BackupsFailing)
+    })
+    .await
 }
 
 async fn wait_for_recovery(node: &Node) {
-    let is_well = || async { node.status().unwrap().backup_error.is_none().then_some(()) };
+    let is_well = || async {
+        node.status().unwrap().problem(ProblemCode::BackupsFailing).is_none().then_some(())
+    };
     eventually("no failure any more", is_well).await;
 }
 

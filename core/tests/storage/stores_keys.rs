@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorumlite::{Backups, Config, ErrorCode, Node, Restore};
+use quorumlite::{Backups, Config, ErrorCode, Node, ProblemCode, Restore};
 
 use crate::stores::{backed_up, objects, open, patient, quick, restored, run, url};
 use crate::support::{eventually, free_address, member};
@@ -91,7 +91,9 @@ async fn reports_the_key(node: &Node) {
         node.members().await.ok()?;
         let status = node.status().ok()?;
         // That the members have different URLs may be found first.
-        let error = status.backup_error.filter(|error| !error.contains("another place"));
+        let error = status
+            .problem(ProblemCode::BackupsFailing)
+            .filter(|error| !error.contains("another place"));
         error.filter(|_| status.backup_lag_us > Some(0))
     })
     .await;
@@ -120,7 +122,7 @@ async fn the_odd_leader_adds_nothing(key: Option<&str>, odd_key: Option<&str>) {
     copy.close().await.unwrap();
 
     let content = backed_up(voters.elect(1).await).await;
-    assert_eq!(voters.nodes[1].status().unwrap().backup_error, None);
+    assert_eq!(voters.nodes[1].status().unwrap().problem(ProblemCode::BackupsFailing), None);
     voters.close().await;
     assert_eq!(restored(restore(dir, key)).await.unwrap().hash, content.hash);
 }
@@ -169,7 +171,7 @@ async fn an_empty_folder_gets_the_key_of_the_majority() {
 async fn until_backup_error(node: &Node, text: Option<&str>) {
     eventually("the expected state of the backups", || async {
         node.members().await.ok()?;
-        match (node.status().ok()?.backup_error, text) {
+        match (node.status().ok()?.problem(ProblemCode::BackupsFailing), text) {
             (Some(error), Some(text)) => error.contains(text).then_some(()),
             (None, None) => Some(()),
             _ => None,
@@ -197,7 +199,7 @@ async fn backups_continue_during_a_rotation_and_the_old_key_still_restores() {
     until_restored_by(KEY, dir, &voters.nodes[2]).await;
     let refused = voters.nodes[2].rotate_backup_key(None).await.unwrap_err();
     assert!(refused.message().contains("n0 differs, n1 differs"), "{refused}");
-    assert_eq!(voters.nodes[2].status().unwrap().backup_error, None);
+    assert_eq!(voters.nodes[2].status().unwrap().problem(ProblemCode::BackupsFailing), None);
 
     voters.restart(0, rotating(dir)).await;
     voters.restart(1, rotating(dir)).await;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use quorumlite::{Backups, ContentHash, ErrorCode, Node, Restore};
+use quorumlite::{Backups, ContentHash, ErrorCode, Node, ProblemCode, Restore};
 
 use crate::stores::{backed_up, listed, objects, open, patient, quick, restored, run, url};
 use crate::stores_failing::failure;
@@ -79,7 +79,7 @@ async fn a_directory_that_is_moved_to_another_disk_continues_its_history() {
     std::fs::remove_dir_all(dir.join("node")).unwrap();
     let node = Node::open(patient(dir.join("moved")).backups(quick(dir))).await.unwrap();
     assert_eq!(write(&node).await, latest(dir).await);
-    assert_eq!(node.status().unwrap().backup_error, None);
+    assert_eq!(node.status().unwrap().problem(ProblemCode::BackupsFailing), None);
     node.close().await.unwrap();
 }
 
@@ -126,7 +126,7 @@ async fn one_disaster_after_another_is_not_ambiguous() {
     for name in ["second", "third", "fourth"] {
         let node = restore_with_backups(dir, name).await;
         let content = write(&node).await;
-        assert_eq!(node.status().unwrap().backup_error, None);
+        assert_eq!(node.status().unwrap().problem(ProblemCode::BackupsFailing), None);
         node.close().await.unwrap();
         assert_eq!(latest(dir).await, content);
     }
@@ -211,7 +211,7 @@ async fn backups_continue_after_a_lost_quorum_is_recovered() {
     quorumlite::recover_lost_quorum(dir.join("node")).unwrap();
     let node = open(dir, quick(dir)).await;
     assert_eq!(write(&node).await, latest(dir).await);
-    assert_eq!(node.status().unwrap().backup_error, None);
+    assert_eq!(node.status().unwrap().problem(ProblemCode::BackupsFailing), None);
     node.close().await.unwrap();
     let earlier = Restore { to_time: Some(time), ..Restore::new(url(dir)) };
     assert_eq!(restored(earlier).await.unwrap(), before);

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import sites
 from machines import eventually
+from problems import problem
 from sites import RemoteError, Site, flip_bit
 from skips import require_root
 
@@ -148,7 +149,7 @@ def test_a_failed_commit_leaves_the_connection_usable(site: Site) -> None:
             )
         assert full.value.code == sqlite3.SQLITE_FULL
         assert "max_database_bytes" in site.errors()
-        assert "max_database_bytes" in site.status()["commit_error"]
+        assert "max_database_bytes" in problem(site.status(), "COMMIT_FAILED")
         assert site.run("db.execute('UPDATE t SET v = v + 1 RETURNING v > 1').fetchall()") == [[1]]
     assert site.sql("PRAGMA integrity_check; " + ROWS) == [["ok"], [3]]
 
@@ -268,7 +269,7 @@ def test_without_a_sound_copy_one_database_is_refused(site: Site, fault: str) ->
     with pytest.raises(RemoteError, match="disk I/O error"):
         site.sql(ROWS)
     assert "no other node has a copy" in site.errors()
-    assert "app.db" in site.status()["database_warning"]
+    assert "app.db" in problem(site.status(), "DATABASE_ATTENTION")
     assert site.sql("INSERT INTO t VALUES (2); " + ROWS, "other.db") == [[1], [2]]
     if fault == "overwritten":
         assert (site.data / "app.db").read_text() == "not a database"

@@ -15,6 +15,7 @@ import pytest
 import sites
 from harness import HANG, until
 from machines import TOOL, eventually
+from problems import problem
 from sites import RemoteError, Site, flip_bit, start
 from skips import skip_without
 
@@ -80,7 +81,7 @@ def test_a_machine_with_a_full_disk_stops_serving_and_recovers(three: list[Site]
         for _ in range(20):
             a.sql("INSERT INTO t VALUES (randomblob(20000))", name)
         eventually(lambda: "is full" in (b.status()["not_serving"] or ""))
-        assert "is full" in b.status()["database_warning"]
+        assert "is full" in problem(b.status(), "DATABASE_ATTENTION")
         (volume / "filler").unlink()
         b.until_plain("SELECT count(*) FROM t", [[21]], name)
         eventually(lambda: not b.status()["not_serving"])
@@ -129,7 +130,7 @@ def test_a_member_repairs_its_files_and_keeps_a_changed_one(three: list[Site]) -
     assert [site.sql(ROWS, name) for name in names for site in (a, b)] == [[[1]]] * 6
     (kept,) = b.data.glob("changed.db.kept-*.quorumlite")
     assert b.plain(ROWS, kept.name) == [[1], [2]]
-    assert kept.name in b.status()["database_warning"]
+    assert kept.name in problem(b.status(), "DATABASE_ATTENTION")
 
 
 def test_a_missing_volume_or_data_directory_drops_nothing(three: list[Site]) -> None:

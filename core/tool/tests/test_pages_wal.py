@@ -13,6 +13,7 @@ import pytest
 import sites
 from harness import HANG, find_free_port
 from machines import eventually
+from problems import problem
 from sites import Site
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals")
@@ -152,7 +153,7 @@ def test_a_reader_that_never_ends_is_reported(site: Site) -> None:
         reader.executescript("BEGIN; SELECT count(*) FROM t")
         size = site.run("update(db, 34)")
         eventually(lambda: site.status()["wal_bytes"] >= size > LIMIT)
-        warning = site.status()["wal_warning"]
+        warning = problem(site.status(), "WAL_HELD")
         assert "app.db-wal" in warning
         assert f"(process {os.getpid()})" in warning
         assert warning.count("(process ") == 1
@@ -174,7 +175,7 @@ def test_a_reader_holds_only_the_wal_of_its_own_machine(cluster: list[Site]) -> 
     reader.run(HELPERS)
     process = reader.run("with_open_cursor(); os.getpid()")
     assert writer.run("update(with_open_cursor(), 40)") < LIMIT
-    assert f"(process {process})" in eventually(lambda: reader.status()["wal_warning"])
-    assert writer.status()["wal_warning"] is None
+    assert f"(process {process})" in eventually(lambda: problem(reader.status(), "WAL_HELD"))
+    assert problem(writer.status(), "WAL_HELD") is None
     assert reader.sql(UPDATES) == [[40]]
     assert reader.run("cursor.fetchall()") == [[0]] * (ROWS - 1)

@@ -20,6 +20,7 @@ from deployments import (
     write_plain,
 )
 from machines import eventually
+from problems import problem
 from sites import RemoteError
 from skips import skip_without
 
@@ -111,7 +112,7 @@ def test_a_replaced_file_is_set_aside_and_the_named_command_loads_it(
     command = LoadCommand.parse(member, member.until_line("was set aside"))
     assert command.file == kept
     until_equal(lambda: member.status()["kept_files"], [str(kept)])
-    warning = member.status()["database_warning"]
+    warning = problem(member.status(), "DATABASE_ATTENTION")
     assert kept.name in warning
     assert "quorumlite load --replace" in warning
     assert member.is_healthy()
@@ -196,7 +197,7 @@ def test_a_database_that_no_member_has_is_refused_until_it_is_loaded(
     with pytest.raises(RemoteError):
         active.write([2])
     for member in deployment.members:
-        error = eventually(lambda member=member: member.status()["database_error"])
+        error = eventually(lambda member=member: problem(member.status(), "DATABASE_UNUSABLE"))
         assert "quorumlite load" in error
         assert "quorumlite restore" in error
         assert not member.is_healthy()
@@ -268,12 +269,12 @@ def test_a_kept_file_is_reported_until_the_user_deletes_it(deployment: Deploymen
     os.utime(kept, (0, 0))
     deployment.start()
     until_equal(lambda: standby.status()["kept_files"], [str(kept)])
-    assert kept.name in standby.status()["database_warning"]
+    assert kept.name in problem(standby.status(), "DATABASE_ATTENTION")
     deployment.check_usable([1])
     assert rows_in(kept) == [1, 7]
     kept.unlink()
     eventually(lambda: not standby.status()["kept_files"])
-    eventually(lambda: not standby.status()["database_warning"])
+    eventually(lambda: not problem(standby.status(), "DATABASE_ATTENTION"))
 
 
 @slow

@@ -9,6 +9,7 @@ import pytest
 from deployments import Deployment, LoadCommand, Member, rows_in, write_plain
 from disks import small_disk
 from machines import eventually
+from problems import problem
 from sites import RemoteError
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and process groups")
@@ -122,7 +123,7 @@ def test_a_foreign_file_on_a_dropped_name_is_refused_until_the_user_chooses(
     active.replace_file([7])
     with pytest.raises(RemoteError):
         active.write([8])
-    assert "app.db" in eventually(lambda: active.status()["database_error"])
+    assert "app.db" in eventually(lambda: problem(active.status(), "DATABASE_UNUSABLE"))
     assert not active.is_healthy()
     active.write([1], "other.db")
     assert active.databases() == {"other.db"}

@@ -10,6 +10,7 @@ import pytest
 from deployments import Deployment, Member, rows_in, until_equal, write_plain, writing_command
 from harness import find_free_port
 from machines import eventually
+from problems import problem
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and process groups")
 slow = pytest.mark.slow
@@ -194,7 +195,7 @@ def test_files_that_differ_at_the_first_start_wait_for_the_user(
     assert not deployment.lines("active: ")
     for member in deployment.members:
         assert "differ" in member.until_line("quorumlite adopt")
-        error = eventually(lambda member=member: member.status()["database_error"])
+        error = eventually(lambda member=member: problem(member.status(), "DATABASE_UNUSABLE"))
         assert "differ" in error
         assert "quorumlite adopt" in error
         assert not member.is_healthy()

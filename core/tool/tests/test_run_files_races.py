@@ -9,6 +9,7 @@ import pytest
 from deployments import Deployment, LoadCommand, Member, rows_in, write_plain
 from disks import small_disk
 from machines import eventually
+from problems import problem
 from sites import RemoteError
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and process groups")
@@ -74,7 +75,7 @@ def test_a_reused_name_stays_refused_after_a_failover(deployment: Deployment, ch
         second.write([2])
     assert not second.is_healthy()
     if choice == "undo":
-        LoadCommand.parse(second, second.status()["database_error"]).run()
+        LoadCommand.parse(second, problem(second.status(), "DATABASE_UNUSABLE")).run()
     else:
         (first.data / "app.db").unlink()
     deployment.start()

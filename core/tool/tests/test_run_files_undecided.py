@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from deployments import QUESTION, Deployment, Member, rows_in, write_plain
 from machines import eventually
+from problems import problem
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals and process groups")
 slow = pytest.mark.slow
@@ -43,7 +44,7 @@ def found_without(deployment: Deployment, joiner: Member) -> Member:
 def until_asked(member: Member) -> str:
     """The log, the status and `health` have the same question."""
     question = member.until_line(QUESTION).removeprefix("quorumlite: ")
-    eventually(lambda: member.status()["database_error"] == question)
+    eventually(lambda: problem(member.status(), "DATABASE_UNUSABLE") == question)
     health = member.call("health", member.node)
     assert health.returncode != 0
     assert question in health.stderr

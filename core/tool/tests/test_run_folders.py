@@ -11,6 +11,7 @@ from deployments import Deployment, Member, until_equal
 from folders import OPTIONS, describe, fail_over, kept, until_mirrored
 from harness import HANG
 from machines import eventually
+from problems import problem
 from skips import require_root
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
@@ -225,14 +226,14 @@ def test_an_excluded_file_stays_on_its_machine(deployment: Deployment) -> None:
     deployment.move_to(standby)
     deployment.move_to(active)
     assert {"a/x.tmp", "cache/page"} <= describe(active.data).keys()
-    assert active.status()["files_warning"] is None
+    assert problem(active.status(), "FILES_ATTENTION") is None
 
 
 def test_the_limit_for_databases_does_not_apply_to_files(single: Member) -> None:
     single.flags = list(OPTIONS)
     single.variables["QUORUMLITE_MAX_DATABASE_BYTES"] = "1000000"
     single.start().run(f"{TOOLS}\nput('video', os.urandom(2_000_000)); write([1])")
-    assert single.status()["space_warning"] is None
+    assert problem(single.status(), "LOW_SPACE") is None
 
 
 def test_a_renamed_database_is_not_sent_as_a_file(single: Member) -> None:
@@ -248,7 +249,7 @@ def test_a_large_file_that_keeps_changing_is_named_as_costly(single: Member) -> 
     single.start().run(f"{TOOLS}\nput('big.log', bytes(5 << 20))")
     for number in range(11):
         single.run(f"print(file=open('data/big.log', 'a'), flush=True); write([{number}])")
-    assert "big.log delays commits" in single.status()["files_warning"]
+    assert "big.log delays commits" in problem(single.status(), "FILES_ATTENTION")
 
 
 def test_a_database_is_a_file_only_until_it_is_adopted(deployment: Deployment) -> None:

@@ -15,6 +15,7 @@ from disks import small_disk
 from folders import describe, fail_over, kept, until_mirrored
 from harness import HANG, find_free_port
 from machines import HTTP, TOOL, eventually
+from problems import problem
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
 
@@ -64,7 +65,7 @@ def test_differing_folders_need_a_named_source(deployment: Deployment) -> None:
     put(second, key="real", same="same")
     deployment.spawn()
     deployment.until_logged("the folders of --files on n1 and n2 differ")
-    assert "quorumlite adopt" in first.status()["files_warning"]
+    assert "quorumlite adopt" in problem(first.status(), "FILES_ATTENTION")
     assert not deployment.lines("active: ")
 
     second.tool("adopt", second.node)
@@ -116,7 +117,7 @@ def test_the_changes_of_a_standby_are_set_aside(deployment: Deployment, tmp_path
     deployment.move_to(standby)
     assert describe(folder) == expected
     assert kept(standby, "uploads") == {"edited": b"mistake", "added": b"mistake"}
-    assert ".kept.quorumlite has files" in standby.status()["files_warning"]
+    assert ".kept.quorumlite has files" in problem(standby.status(), "FILES_ATTENTION")
     assert not list((tmp_path / "outside").iterdir())
     until_mirrored(deployment, "uploads")
     assert kept(active, "uploads") == {}
@@ -196,7 +197,7 @@ def test_other_options_on_one_machine_delete_nothing(deployment: Deployment) -> 
     other.flags += ["--exclude=*.jpg", "--max-file-bytes=5"]
     deployment.start()
     deployment.move_to(other).run("os.chmod('uploads/video', 0o600); write([1])")
-    assert "lacks it because of --exclude" in other.status()["files_warning"]
+    assert "lacks it because of --exclude" in problem(other.status(), "FILES_ATTENTION")
     assert texts(deployment.move_to(active)).keys() == {"photo.jpg", "video"}
 
 
@@ -234,7 +235,7 @@ def test_a_standby_that_cannot_write_the_files_does_not_take_over(deployment: De
     with small_disk(put(full), 1):
         deployment.start()
         full.until_line("this machine cannot take over")
-        assert "free some space" in full.status()["files_warning"]
+        assert "free some space" in problem(full.status(), "FILES_ATTENTION")
         assert fail_over(deployment) is deployment.members[1]
 
 

@@ -6,6 +6,7 @@ import sys
 import pytest
 from deployments import Deployment, Member
 from folders import OPTIONS, fail_over, kept, until_mirrored
+from problems import problem
 from sites import RemoteError
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
@@ -19,7 +20,7 @@ def assert_refuses_commits(member: Member, reason: str) -> None:
     with pytest.raises(RemoteError, match="disk I/O error"):
         member.write([99])
     assert member.read() == before
-    assert reason in member.status()["files_warning"]
+    assert reason in problem(member.status(), "FILES_ATTENTION")
     assert reason in member.until_line("(CONFIG_FILES)")
     assert not member.is_healthy()
 
@@ -36,7 +37,7 @@ def test_a_file_beyond_the_limit_stops_commits_and_stays_elsewhere(deployment: D
     active.run("file.write(bytes(1000))")
     assert_refuses_commits(active, "grows is not replicated, because it has more than 1000")
     active.run("file.truncate(4); write([2])")
-    assert active.status()["files_warning"] is None
+    assert problem(active.status(), "FILES_ATTENTION") is None
 
     active.run("file.write(b'again'); os.rename('data/grows', 'data/rotated')")
     with pytest.raises(RemoteError):
@@ -63,11 +64,11 @@ def test_what_cannot_be_read_stops_commits(single: Member, create: str) -> None:
     heed_permissions(single)
     (single.data / "lost+found").mkdir(0)
     single.start().run("os.close(os.open('data/empty lock', os.O_CREAT, 0)); write([1])")
-    assert single.status()["files_warning"] is None
+    assert problem(single.status(), "FILES_ATTENTION") is None
     single.run(f"path = 'hidden'; {create}; os.chmod(path, 0o300); os.rename(path, 'data/locked')")
     assert_refuses_commits(single, "locked is not replicated, because it cannot be read")
     single.run("os.chmod('data/locked', 0o700); write([2])")
-    assert single.status()["files_warning"] is None
+    assert problem(single.status(), "FILES_ATTENTION") is None
 
 
 def test_a_new_link_out_of_the_folders_stops_commits(single: Member) -> None:
@@ -93,7 +94,9 @@ def test_the_application_waits_for_a_decision_on_a_link(
     (source.folder / "storage/photo").write_text("text")
     deployment.spawn()
     source.until_line("the command keeps ending or failing to start")
-    assert "photos is not replicated, because it is a link" in source.status()["files_warning"]
+    assert "photos is not replicated, because it is a link" in problem(
+        source.status(), "FILES_ATTENTION"
+    )
     assert [bool(member.lines("active: ")) for member in deployment.members] == [False, True, False]
 
     for member in deployment.members:

@@ -11,6 +11,7 @@ import pytest
 import sites
 from harness import HANG
 from machines import TOOL, eventually
+from problems import problem
 from sites import Site, start
 from skips import require_root
 
@@ -224,4 +225,4 @@ def test_a_link_can_be_renamed_and_can_take_the_old_name_of_a_file(three: list[S
     for opened, name in [("link.db", "link.db"), ("old.db", "new.db")]:
         a.sql(INSERT, opened)
         assert b.sql(ROWS, name) == [[1], [2]]
-    assert a.status()["database_warning"] is None
+    assert problem(a.status(), "DATABASE_ATTENTION") is None

@@ -21,6 +21,8 @@ compile_error!(
 
 #[macro_use]
 pub mod enum_names;
+#[macro_use]
+pub mod serialize;
 
 pub mod address;
 pub mod backoff;
@@ -39,6 +41,7 @@ pub mod frames;
 pub mod host;
 pub mod logging;
 pub mod metrics;
+pub mod problem;
 pub mod random;
 pub mod read_lease;
 pub mod role;

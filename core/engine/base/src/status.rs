@@ -2,6 +2,8 @@
 //!
 //! Every language's types are generated from these structs: run `make generate` after a change.
 
+pub use crate::problem::Problem;
+use crate::problem::{ProblemCode, ProblemSeverity};
 use crate::role::Role;
 pub use crate::token::TokenInfo;
 
@@ -26,6 +28,9 @@ pub struct Status {
     /// Why writes, and reads that need the leader, currently fail on this node, and what to do.
     /// `None` if the node serves them.
     pub not_serving: Option<String>,
+    /// Everything that needs attention. A code occurs once for each of its causes, such as two
+    /// files or two feeds.
+    pub problems: Vec<Problem>,
     /// The index of the last entry in this node's log, or 0 if the log is empty.
     pub last_log_index: u64,
     /// The highest log index that this node knows to be committed.
@@ -47,17 +52,9 @@ pub struct Status {
     /// The log index at which the last scrub that found no damage began, or 0 if there was none
     /// since the node opened. See `Config::check_interval`.
     pub checked_index: u64,
-    /// Why this node last rejected a connection, such as a wrong secret, another cluster or missing
-    /// TLS.
-    pub last_refusal: Option<String>,
-    /// A warning that names the member whose clock is more than 10 seconds away from the others, or
-    /// that set the time of commands so far ahead. See `Node::reset_clock`.
-    pub clock_warning: Option<String>,
     /// The highest log index that the automatic backups are known to restore, or 0. Members other
     /// than the leader learn it within a few seconds. See `Config::backups`.
     pub backup_index: u64,
-    /// The error code and message if automatic backups are failing, or the leader makes none.
-    pub backup_error: Option<String>,
     /// The version of Quorumlite.
     pub version: &'static str,
     /// The version of the bundled SQLite.
@@ -92,12 +89,6 @@ pub struct Status {
     /// The ID of the process that runs the node. Other processes that have the directory open are
     /// its clients.
     pub owner_pid: u32,
-    /// A warning if the disk or the size quota is nearly or completely used, and what to do. It
-    /// names any other member to which that applies.
-    pub space_warning: Option<String>,
-    /// The damage to one of this node's databases or to its system database, until that is
-    /// repaired. `None` if all are sound.
-    pub damage: Option<String>,
     /// Whether the node is suspended. See `Node::suspend`.
     pub suspended: bool,
     /// Whether this dial-out replica has a connection to a member, or this member has a leader.
@@ -108,9 +99,6 @@ pub struct Status {
     /// How many more voters can fail before writes stop, as of the last poll of the members. It is
     /// also 0 if they have stopped already, and `None` on a dial-out replica.
     pub failures_tolerated: Option<u32>,
-    /// Why the cluster tolerates no failure, and what to do. `None` if it tolerates one, and on a
-    /// standalone node.
-    pub failover_warning: Option<String>,
     /// Whether a majority of the voters works without this node, as of the last poll of the
     /// members. `Node::members` polls them now.
     pub can_stop: bool,
@@ -119,9 +107,6 @@ pub struct Status {
     /// The age of the oldest write that the automatic backups lack, in microseconds. It is 0 if
     /// they lack none, and `None` if no member is known to have the option `backups`.
     pub backup_lag_us: Option<u64>,
-    /// A warning if the voters differ in an option that takes effect on the leader, such as
-    /// `backups`, `credentials` or `max_database_bytes`.
-    pub options_warning: Option<String>,
     /// The size of the database without its free pages, in bytes.
     pub database_used_bytes: u64,
     /// The free space on the disk of the data directory in bytes, or `None` if it is unknown.
@@ -132,14 +117,6 @@ pub struct Status {
     /// The percentage of this node's reads at `acknowledged` that used no network, since it opened.
     /// `None` before the first such read.
     pub local_read_percent: Option<u32>,
-    /// A problem with one of the application's files: it is damaged,
-    /// has no place on this machine, or was set aside.
-    pub database_warning: Option<String>,
-    /// Why this node's last commit failed, if it did.
-    pub commit_error: Option<String>,
-    /// Why a database cannot be used on this node until you act, and what to do. `quorumlite
-    /// health` fails while this is set.
-    pub database_error: Option<String>,
     /// The paths of up to 100 files that this node has set aside, because they were not the
     /// cluster's databases. They stay until you delete them.
     pub kept_files: Vec<String>,
@@ -148,16 +125,37 @@ pub struct Status {
     pub unreplicated_files: Vec<String>,
     /// The size of the WAL files of this node's open databases in bytes, as of a few seconds ago.
     pub wal_bytes: u64,
-    /// A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process.
-    pub wal_warning: Option<String>,
-    /// The problems of `quorumlite run --files` on this machine, one on each line: the files that
-    /// are not replicated, that delay commits, or that were set aside.
-    pub files_warning: Option<String>,
-    /// A warning if this node's certificate has expired, or will within four weeks.
-    pub certificate_warning: Option<String>,
     /// For how many more seconds the chain in the option `cert` is valid. It is 0 once that has
     /// expired, and `None` without the option.
     pub certificate_seconds_left: Option<u64>,
+}
+
+serialize_fields!(Status:
+    node_id, cluster_id, role, state, leader_id, term, not_serving, problems, last_log_index,
+    commit_index, applied_index, durable_index, purged_index, log_bytes, waiting_proposals,
+    waiting_entries, address, checked_index, backup_index, version, sqlite_version, feature_version,
+    cluster_feature_version, snapshot, voters, members, write_lock_holder, write_lock_held_us,
+    write_lock_waiters, feeds, http_url, owner_pid, suspended, connected, staleness_us,
+    failures_tolerated, can_stop, backup_age_us, backup_lag_us, database_used_bytes,
+    disk_free_bytes, active_node, local_read_percent, kept_files, unreplicated_files, wal_bytes,
+    certificate_seconds_left,
+);
+
+impl Status {
+    /// The messages of the problems with this code, one on each line, or `None` if there are none.
+    pub fn problem(&self, code: ProblemCode) -> Option<String> {
+        let found = self.problems.iter().filter(|problem| problem.is(code));
+        found.map(|problem| problem.message.clone()).reduce(|all, next| format!("{all}\n{next}"))
+    }
+
+    /// Sets `not_serving` and its problem, for a client that has lost the node's owner.
+    #[doc(hidden)]
+    pub fn set_not_serving(&mut self, reason: String) {
+        self.not_serving = Some(reason.clone());
+        self.problems.retain(|problem| !problem.is(ProblemCode::NotServing));
+        let problem = Problem::new(ProblemCode::NotServing, ProblemSeverity::Critical, reason);
+        self.problems.insert(0, problem);
+    }
 }
 
 /// The definition and progress of a change feed.
@@ -195,6 +193,11 @@ pub struct FeedInfo {
     pub lossy: bool,
 }
 
+serialize_fields!(FeedInfo:
+    name, database, tables, position, acknowledged, lag, lag_bytes, max_bytes, lost, webhook_url,
+    paused, error, databases, lossy,
+);
+
 /// The progress of a snapshot transfer, which copies the database from one node to another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotProgress {
@@ -205,6 +208,8 @@ pub struct SnapshotProgress {
     /// The number of bytes sent over the network. Pages that the receiver already has are skipped.
     pub received_bytes: u64,
 }
+
+serialize_fields!(SnapshotProgress: total_bytes, present_bytes, received_bytes);
 
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq)]
@@ -244,6 +249,11 @@ pub struct Member {
     /// then use no network, and writes wait until it has applied them.
     pub has_read_lease: bool,
 }
+
+serialize_fields!(Member:
+    node_id, address, role, reachable, applied_index, lag, round_trip_us, clock_offset_us, version,
+    snapshot, http_url, problem, application, has_read_lease,
+);
 
 impl Member {
     /// A member that has not been polled.

@@ -26,6 +26,8 @@ pub struct TokenInfo {
     pub databases: Vec<String>,
 }
 
+serialize_fields!(TokenInfo: name, rights, issued_at_ms, expires_at_ms, databases);
+
 /// A caller that has presented a token instead of the cluster's credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Device {

@@ -25,6 +25,7 @@ pub enum Severity {
 }
 
 quorumlite_base::enum_names!(Severity { Error = "error", Note = "note" });
+quorumlite_base::serialize_names!(Severity);
 
 /// One thing that [`check`] found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +38,8 @@ pub struct Finding {
     /// What was found, and what to do.
     pub message: String,
 }
+
+quorumlite_base::serialize_fields!(Finding: severity, code, message);
 
 /// The result of [`check`]. Among a cluster's directories, the most recent has the highest
 /// `last_log_term` and then the highest `last_log_index`. Recover a lost quorum from that one.
@@ -64,6 +67,11 @@ pub struct CheckReport {
     /// The errors and notes; empty for a healthy directory.
     pub findings: Vec<Finding>,
 }
+
+quorumlite_base::serialize_fields!(CheckReport:
+    ok, node_id, cluster_id, term, last_log_term, last_log_index, purged_index, applied_index,
+    members, findings,
+);
 
 impl CheckReport {
     fn add(&mut self, severity: Severity, code: &str, message: &str) {

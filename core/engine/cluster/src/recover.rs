@@ -35,6 +35,8 @@ pub struct Recovery {
     pub removed: Vec<String>,
 }
 
+quorumlite_base::serialize_fields!(Recovery: node_id, cluster_id, last_log_index, removed);
+
 /// See `quorumlite::recover_lost_quorum`.
 pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     let directory = DataDirectory::open_existing(path.as_ref())?;

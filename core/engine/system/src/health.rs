@@ -82,7 +82,7 @@ impl Health {
     /// `Unavailable` (`REPLICA_DAMAGED`) during a quarantine.
     pub fn check_sound(&self) -> Result<()> {
         let Some(evidence) = self.get().damage else { return Ok(()) };
-        let message = format!("this replica is quarantined ({evidence}): see status().damage");
+        let message = format!("this replica is quarantined ({evidence}): see status().problems");
         Err(Error::new(ErrorCode::ReplicaDamaged, message))
     }
 }

@@ -7,7 +7,9 @@ use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
-use quorumlite::{Backup, BackupFormat, BackupOptions, BackupStep, Consistency, Error};
+use quorumlite::{
+    Backup, BackupFormat, BackupOptions, BackupStep, Consistency, Error, ProblemCode,
+};
 use serde_json::{Value, json};
 
 use crate::cluster::catch_up;
@@ -81,7 +83,7 @@ pub async fn health(State(state): State<AppState>, flags: Flags) -> Result<Respo
     let listed = tokio::time::timeout(LIST_TIMEOUT, state.node.stored_backups()).await;
     let status = state.node.status()?;
     let (stored, error) = match listed {
-        Ok(Ok(stored)) => (stored, status.backup_error),
+        Ok(Ok(stored)) => (stored, status.problem(ProblemCode::BackupsFailing)),
         Ok(Err(error)) => (Some(Vec::new()), Some(format!("{}: {error}", error.code()))),
         Err(_) => (Some(Vec::new()), Some("the store does not respond".to_owned())),
     };

@@ -1,6 +1,5 @@
 //! Handlers that monitor a node and change its cluster.
 
-pub mod generated;
 mod members;
 mod monitoring;
 mod optimize;

@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Response};
 use quorumlite::{Consistency, Database, Error, ErrorCode, ReadOptions};
 use serde_json::{Map, Value, json};
 
-use super::generated;
 use crate::error::ApiError;
 use crate::flags::Flags;
 use crate::json::{respond, unix_ms};
@@ -63,7 +62,7 @@ pub async fn overview(
     caller.redact(&mut status.feeds);
     let overview = json!({
         "time_ms": unix_ms(SystemTime::now()),
-        "status": generated::Status::from(status),
+        "status": status,
         "metrics": counters(&state.node.metrics_text()?),
         "events": state.events.to_json(),
     });

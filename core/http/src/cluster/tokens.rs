@@ -8,7 +8,6 @@ use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::generated;
 use crate::error::ApiError;
 use crate::flags::{Flags, PathParameter};
 use crate::json::{parse, respond};
@@ -28,8 +27,8 @@ pub async fn list_tokens(
     State(state): State<AppState>,
     flags: Flags,
 ) -> Result<Response, ApiError> {
-    let tokens = state.node.tokens().await?.into_iter().map(generated::TokenInfo::from);
-    Ok(respond(&flags, &json!({ "tokens": tokens.collect::<Vec<_>>() })))
+    let tokens = state.node.tokens().await?;
+    Ok(respond(&flags, &json!({ "tokens": tokens })))
 }
 
 /// `POST /api/tokens/{name}`.

@@ -14,7 +14,7 @@ use quorumlite::{Database, Error, ErrorCode, FeedInfo, FeedOptions, Webhook, Web
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::cluster::{catch_up, generated};
+use crate::cluster::catch_up;
 use crate::databases;
 use crate::error::ApiError;
 use crate::flags::{Flags, PathParameter};
@@ -56,8 +56,7 @@ pub async fn list_feeds(
 ) -> Result<Response, ApiError> {
     let mut feeds = state.node.all_feeds().await?;
     caller.redact(&mut feeds);
-    let feeds = feeds.into_iter().map(generated::FeedInfo::from);
-    Ok(respond(&flags, &json!({ "feeds": feeds.collect::<Vec<_>>() })))
+    Ok(respond(&flags, &json!({ "feeds": feeds })))
 }
 
 /// `PUT /api/feeds/{name}` and `PUT /api/webhooks/{name}`.

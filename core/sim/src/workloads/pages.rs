@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
+use quorumlite::ProblemCode;
 use quorumlite::pages::{
     Mount, Options, Places, SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME, set_places,
 };
@@ -211,9 +212,9 @@ impl Client {
         let machine = caller();
         // Every node warns that no place covers `main`, unless it has a worse problem.
         let is_harmless = |warning: String| warning.contains("which no --database");
-        let is_sound = world()
-            .status(machine)
-            .is_some_and(|status| status.database_warning.is_none_or(is_harmless));
+        let is_sound = world().status(machine).is_some_and(|status| {
+            status.problem(ProblemCode::DatabaseAttention).is_none_or(is_harmless)
+        });
         let has_faults = {
             let machine = world().machine(machine);
             machine.has_flipped_bits || machine.has_disk_failed()

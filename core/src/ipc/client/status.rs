@@ -24,8 +24,9 @@ impl RemoteNode {
         let mut status = self.status_cache().status.lock().clone().ok_or_else(unexpected)?;
         if self.last_link().has_ended() {
             let pid = status.owner_pid;
-            status.not_serving =
-                Some(format!("process {pid} no longer runs the node, and none has taken over yet"));
+            status.set_not_serving(format!(
+                "process {pid} no longer runs the node, and none has taken over yet"
+            ));
         }
         Ok(status)
     }
@@ -51,7 +52,7 @@ impl RemoteNode {
             if let Err(error) = refreshed
                 && let Some(status) = &mut *cache.status.lock()
             {
-                status.not_serving = Some(error.message().to_owned());
+                status.set_not_serving(error.message().to_owned());
             }
             cache.is_refreshing.store(false, Ordering::Release);
         });

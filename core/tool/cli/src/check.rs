@@ -7,7 +7,6 @@ use quorumlite::CheckReport;
 use serde_json::json;
 
 use crate::failure::{DAMAGED, Failure};
-use crate::generated;
 use crate::output::Output;
 use crate::overview::write_members;
 
@@ -23,7 +22,7 @@ pub fn check(dir: &Path, json: bool) -> Result<(), Failure> {
 /// Writes `report` in lines, or as JSON.
 pub fn write_report(report: &CheckReport, json: bool, out: &mut dyn Write) -> Result<(), Failure> {
     if json {
-        let report = json!(generated::CheckReport::from(report.clone()));
+        let report = json!(report);
         return Ok(writeln!(out, "{report}")?);
     }
     writeln!(out, "node     {}", report.node_id)?;

@@ -11,7 +11,6 @@ use serde_json::json;
 use crate::connect::NodeConnection;
 use crate::database::DatabaseArg;
 use crate::failure::Failure;
-use crate::generated;
 use crate::node_options::NodeOptions;
 use crate::output::Output;
 
@@ -122,7 +121,6 @@ pub fn feeds(args: FeedsArgs, json: bool) -> Result<(), Failure> {
     })?;
     let mut out = Output::standard();
     if json {
-        let feeds: Vec<_> = feeds.into_iter().map(generated::FeedInfo::from).collect();
         writeln!(out, "{}", json!(feeds))?;
     } else {
         for feed in &feeds {
@@ -153,21 +151,4 @@ pub fn write_feed(feed: &FeedInfo, out: &mut dyn Write) -> io::Result<()> {
         write!(out, ", failing: {error}")?;
     }
     writeln!(out)
-}
-
-/// What is wrong with `feed` and what to do, if it is lost or at least half full.
-pub fn feed_problem(feed: &FeedInfo) -> Option<String> {
-    let FeedInfo { name, database, lag_bytes, max_bytes, .. } = feed;
-    let subject = format!("the feed {name:?} of the database {database:?}");
-    if feed.lost {
-        return Some(format!("{subject} has lost its changes: drop it, and create it again"));
-    }
-    let outcome = if feed.lossy { "it is lost" } else { "writes fail" };
-    let remedy = if feed.paused { "resume its webhook" } else { "check its consumer" };
-    (*lag_bytes >= max_bytes.div_ceil(2)).then(|| {
-        format!(
-            "{subject} has {lag_bytes} unacknowledged bytes, and {outcome} beyond {max_bytes}: \
-             {remedy}, or drop it"
-        )
-    })
 }

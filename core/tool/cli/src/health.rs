@@ -4,16 +4,15 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite::{Config, Error, ErrorCode, Node, Status};
+use quorumlite::{Config, Error, ErrorCode, Node, ProblemCode, ProblemSeverity, Status};
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::feeds::feed_problem;
 use crate::runtime::threads;
 
 /// Succeeds if a node runs in `dir` and can serve writes, or with `can_stop`, if writes would
-/// continue without it. A lost feed, backups that cannot be complete or an expired certificate fail
-/// it too, unless it only asks whether the node is `ready`.
+/// continue without it. A problem that is an error fails it too, unless it only asks whether the
+/// node is `ready`.
 pub fn health(
     dir: &Path,
     can_stop: bool,
@@ -24,35 +23,26 @@ pub fn health(
     let ask = async { tokio::time::timeout(timeout, status(dir, can_stop, timeout)).await };
     let silent = |_| unhealthy("the node does not respond: it is suspended, or its disk hangs");
     let status = threads()?.block_on(ask).map_err(silent)??;
-    let Status { failures_tolerated, failover_warning, .. } = &status;
-    let lost_feed = status.feeds.iter().find(|feed| feed.lost && !ready).and_then(feed_problem);
-    let feed_warnings: Vec<_> = status.feeds.iter().filter_map(feed_problem).collect();
-    let is_refusal = |error: &&String| error.starts_with(ErrorCode::ConfigBackups.as_str());
-    let refused_backups = status.backup_error.as_ref().filter(is_refusal).filter(|_| !ready);
-    let has_expired = status.certificate_seconds_left == Some(0) && !ready;
-    let expired = status.certificate_warning.as_ref().filter(|_| has_expired);
-    let loss = lost_feed.as_ref().or(refused_backups);
-    // An expired certificate comes first, because it causes other faults.
-    let fault = expired.or(status.not_serving.as_ref());
-    let not_serving = fault.or(status.database_error.as_ref()).or(loss);
-    match not_serving {
+    let Status { failures_tolerated, problems, .. } = &status;
+    let failing = if ready { ProblemSeverity::Critical } else { ProblemSeverity::Error };
+    let fault = problems.iter().find(|problem| problem.severity >= failing);
+    match fault {
         _ if can_stop && !status.can_stop => {
-            let reason = failover_warning.as_deref().unwrap_or("it is a standalone node");
+            let reason = status.problem(ProblemCode::NoFailover);
+            let reason = reason.as_deref().unwrap_or("it is a standalone node");
             let message = format!("writes cannot continue without this node, because {reason}");
             return Err(Error::new(ErrorCode::NoQuorum, message).into());
         }
-        Some(reason) if !can_stop => return Err(unhealthy(reason).into()),
+        Some(problem) if !can_stop => return Err(unhealthy(&problem.message).into()),
         _ => {}
     }
     let mut out = io::stdout();
     if json {
         let report = json!({
-            "healthy": not_serving.is_none(),
+            "healthy": fault.is_none(),
             "can_stop": status.can_stop,
             "failures_tolerated": failures_tolerated,
-            "failover_warning": failover_warning,
-            "feed_warnings": feed_warnings,
-            "certificate_warning": status.certificate_warning,
+            "problems": problems,
         });
         return Ok(writeln!(out, "{report}")?);
     }
@@ -60,19 +50,8 @@ pub fn health(
     if let Some(failures) = failures_tolerated {
         writeln!(out, "failures tolerated: {failures}")?;
     }
-    for warning in [
-        failover_warning,
-        &status.database_warning,
-        &status.files_warning,
-        &status.backup_error,
-        &status.options_warning,
-        &status.certificate_warning,
-    ]
-    .into_iter()
-    .flatten()
-    .chain(&feed_warnings)
-    {
-        writeln!(out, "warning: {warning}")?;
+    for problem in problems.iter().filter(|problem| problem.severity > ProblemSeverity::Note) {
+        writeln!(out, "warning: {}", problem.message)?;
     }
     Ok(())
 }

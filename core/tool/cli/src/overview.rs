@@ -1,15 +1,15 @@
 //! `quorumlite status` and `quorumlite members`, as text or JSON.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 
-use quorumlite::{Member, Status};
+use quorumlite::{Member, ProblemSeverity, Status};
 use serde_json::json;
 
 use crate::args::NodeArgs;
 use crate::connect::NodeConnection;
 use crate::failure::{Failure, refuse_damage};
-use crate::feeds::{feed_problem, write_feed};
-use crate::generated;
+use crate::feeds::write_feed;
 use crate::output::Output;
 use crate::paths::require_database;
 
@@ -44,7 +44,7 @@ pub fn members(args: NodeArgs, json: bool) -> Result<(), Failure> {
 /// Prints `status` as text or JSON.
 pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<(), Failure> {
     if json {
-        return Ok(writeln!(out, "{}", json!(generated::Status::from(status.clone())))?);
+        return Ok(writeln!(out, "{}", json!(status))?);
     }
     let mut line = |name: &str, value: &str| writeln!(out, "{name:<9}{value}");
     line("node", &format!("{}, {}", status.node_id, status.role.as_str()))?;
@@ -98,25 +98,13 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     for path in &status.kept_files {
         line("kept", path)?;
     }
-    let warnings = [
-        &status.not_serving,
-        &status.database_warning,
-        &status.files_warning,
-        &status.commit_error,
-        &status.failover_warning,
-        &status.clock_warning,
-        &status.space_warning,
-        &status.wal_warning,
-        &status.backup_error,
-        &status.options_warning,
-        &status.certificate_warning,
-        &status.damage,
-    ];
-    for warning in warnings.into_iter().flatten().flat_map(|warning| warning.lines()) {
-        line("warning", warning)?;
-    }
-    for problem in status.feeds.iter().filter_map(feed_problem) {
-        line("warning", &problem)?;
+    // One cause can have two codes, such as a full disk that also stops writes.
+    let mut printed = BTreeSet::new();
+    for problem in status.problems.iter().filter(|problem| printed.insert(&problem.message)) {
+        let name = if problem.severity == ProblemSeverity::Note { "note" } else { "warning" };
+        for text in problem.message.lines() {
+            line(name, text)?;
+        }
     }
     for feed in &status.feeds {
         write!(out, "feed     ")?;
@@ -131,7 +119,6 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
 /// Writes a line for each member.
 pub fn write_members(members: &[Member], json: bool, out: &mut dyn Write) -> Result<(), Failure> {
     if json {
-        let members: Vec<_> = members.iter().cloned().map(generated::Member::from).collect();
         return Ok(writeln!(out, "{}", json!(members))?);
     }
     for member in members {

@@ -9,7 +9,6 @@ use serde_json::json;
 
 use crate::check::write_report;
 use crate::failure::{Failure, refuse_damage};
-use crate::generated;
 use crate::output::Output;
 
 const QUESTION: &str = "\
@@ -39,7 +38,7 @@ pub fn recover(dir: &Path, yes: bool, json: bool) -> Result<(), Failure> {
     let done = recover_lost_quorum(dir)?;
     let mut out = io::stdout();
     if json {
-        let done = json!(generated::Recovery::from(done));
+        let done = json!(done);
         return Ok(writeln!(out, "{done}")?);
     }
     writeln!(out, "{} is now the only member of cluster {}", done.node_id, done.cluster_id)?;

@@ -118,7 +118,7 @@ fn check_complete(restored: &Restored) -> Result<(), Error> {
     let since = shown(since);
     let message = format!(
         "the backups end at index {} and lack the writes since {since} ({age} s ago), because the \
-         leader had no backups option, another key or another store: see backup_error in the members' status",
+         leader had no backups option, another key or another store: see BACKUPS_FAILING in the members' status",
         restored.index
     );
     Err(Error::new(ErrorCode::CorruptionBackup, message))

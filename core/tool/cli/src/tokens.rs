@@ -12,7 +12,6 @@ use serde_json::json;
 use crate::connect::NodeConnection;
 use crate::duration::seconds;
 use crate::failure::Failure;
-use crate::generated;
 use crate::node_options::NodeOptions;
 use crate::output::Output;
 
@@ -69,7 +68,6 @@ pub fn tokens(args: TokensArgs, json: bool) -> Result<(), Failure> {
         Ok(node.tokens().await?)
     })?;
     if json {
-        let tokens: Vec<_> = tokens.into_iter().map(generated::TokenInfo::from).collect();
         writeln!(out, "{}", json!(tokens))?;
     } else {
         for token in &tokens {

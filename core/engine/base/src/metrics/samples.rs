@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{Buckets, Counters};
+use crate::problem::ProblemCode;
 use crate::status::{FeedInfo, Status};
 
 /// Whether the node serves.
@@ -49,13 +50,14 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     let node = || vec![("node", status.node_id.clone())];
     let mut add = |name, help, value| all.push(Sample { name, help, labels: node(), value });
     let flag = |is: bool| Value::Gauge(f64::from(u8::from(is)));
+    let has = |code| status.problems.iter().any(|problem| problem.is(code));
     let gauge = |n: u64| Value::Gauge(n as f64);
     let counter = |n: &AtomicU64| Value::Counter(n.load(Ordering::Relaxed));
 
     add(
         SERVING,
         "1 if writes and all reads are served, else 0.",
-        flag(status.not_serving.is_none()),
+        flag(!has(ProblemCode::NotServing)),
     );
     if let Some(failures) = status.failures_tolerated {
         let help = "Voters that can still fail before writes stop.";
@@ -70,7 +72,7 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     add("quorumlite_read_lease", "1 if this node holds a read lease.", has_lease);
     let seconds = |us: u64| Value::Gauge(us as f64 / 1e6);
     if let Some(lag) = status.backup_lag_us {
-        let healthy = flag(status.backup_error.is_none());
+        let healthy = flag(!has(ProblemCode::BackupsFailing));
         add("quorumlite_backup_healthy", "0 while backups report an error.", healthy);
         add("quorumlite_backup_lag_seconds", "Age of the oldest unarchived write.", seconds(lag));
     }
@@ -81,10 +83,10 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         let help = "Time until this node's certificate expires.";
         add("quorumlite_certificate_remaining_seconds", help, gauge(left));
     }
-    let differ = flag(status.options_warning.is_some());
+    let differ = flag(has(ProblemCode::OptionsDiffer));
     add("quorumlite_options_differ", "1 if the voters have different options.", differ);
     add("quorumlite_leader", "1 on the leader.", flag(status.state == "leader"));
-    add("quorumlite_damaged", "1 if a database is damaged here.", flag(status.damage.is_some()));
+    add("quorumlite_damaged", "1 if a database is damaged here.", flag(has(ProblemCode::Damaged)));
     add("quorumlite_repairs_total", "Repairs of this replica.", Value::Counter(totals.repairs));
     add(
         "quorumlite_scrub_failures_total",
@@ -126,7 +128,7 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     add("quorumlite_write_lock_waiters", help, gauge(status.write_lock_waiters));
     add("quorumlite_wal_bytes", "Size of the open databases' WAL files.", gauge(status.wal_bytes));
     let help = "1 if a read transaction keeps a WAL above 32 MiB.";
-    add("quorumlite_wal_held", help, gauge(u64::from(status.wal_warning.is_some())));
+    add("quorumlite_wal_held", help, flag(has(ProblemCode::WalHeld)));
 
     let calls = totals.counters;
     add("quorumlite_writes_total", "Writes that were acknowledged.", counter(&calls.writes));
@@ -202,6 +204,7 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         Value::Histogram(totals.log_syncs.clone()),
     );
 
+    problems(status, &mut all);
     peers(status, &mut all);
     feeds(status, &mut all);
     all.push(Sample {
@@ -216,6 +219,19 @@ pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
         value: Value::Gauge(1.0),
     });
     all
+}
+
+/// Every code has a sample, because a recorder would keep the last value of one that disappears.
+fn problems(status: &Status, all: &mut Vec<Sample>) {
+    all.extend(ProblemCode::ALL.iter().map(|&code| {
+        let count = status.problems.iter().filter(|problem| problem.is(code)).count();
+        Sample {
+            name: "quorumlite_problems",
+            help: "The number of problems with this code in the status.",
+            labels: vec![("node", status.node_id.clone()), ("code", code.as_str().to_owned())],
+            value: Value::Gauge(count as f64),
+        }
+    }));
 }
 
 fn feeds(status: &Status, all: &mut Vec<Sample>) {

@@ -97,7 +97,7 @@ impl Committer {
         })
     }
 
-    /// See `Status::commit_error`.
+    /// See `ProblemCode::CommitFailed`.
     pub(crate) fn last_error(&self) -> Option<String> {
         self.last_error.lock().as_ref().map(|error| error.message().to_owned())
     }

@@ -268,7 +268,7 @@ impl Config {
 
     /// Backs up the cluster to an object store or a directory while this node leads, so set it on
     /// every voter. Writes never wait for a backup. Failures are retried, and reported by
-    /// [`Status::backup_error`](quorumlite_base::status::Status::backup_error) and as events.
+    /// [`Status::problems`](quorumlite_base::status::Status::problems) and as events.
     ///
     /// It needs the Cargo feature `object-store`, which is on by default.
     pub fn backups(mut self, backups: Backups) -> Self {

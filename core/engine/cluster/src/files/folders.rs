@@ -36,7 +36,7 @@ pub trait FolderReplicator: Send + Sync {
     /// Why all commits fail, if a file that cannot be replicated is the reason.
     fn refusal(&self) -> Option<String>;
 
-    /// See `Status::files_warning`.
+    /// See `ProblemCode::FilesAttention`.
     fn warning(&self) -> Option<String>;
 }
 

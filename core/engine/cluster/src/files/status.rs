@@ -8,7 +8,7 @@ use super::Files;
 const MAX_LISTED: usize = 100;
 
 impl Files {
-    /// See `Status::database_error`.
+    /// See `ProblemCode::DatabaseUnusable`.
     pub(crate) fn error(&self) -> Option<String> {
         let obstacle = self.start.obstacle();
         let obstacle = obstacle.filter(|obstacle| obstacle.needs_user);
@@ -16,19 +16,18 @@ impl Files {
         obstacle.map(|obstacle| obstacle.reason).or_else(uncovered).or_else(|| self.refusal())
     }
 
-    /// See `Status::database_warning`.
-    pub(crate) fn warning(&self) -> Option<String> {
+    /// See `ProblemCode::DatabaseAttention`.
+    pub(crate) fn warnings(&self) -> [Option<String>; 5] {
         let obstacle = self.start.obstacle();
         let shared_damage =
             self.context.replica.file_faults.findings.borrow().shared_damage.clone();
-        let warnings = [
+        [
             obstacle.map(|obstacle| obstacle.reason),
             self.refusal().or_else(|| self.describe_problem()),
             shared_damage,
             self.describe_kept(),
             self.describe_unplaced(),
-        ];
-        warnings.into_iter().flatten().reduce(|all, next| format!("{all}\n{next}"))
+        ]
     }
 
     /// See `Status::kept_files`.

@@ -1,4 +1,4 @@
-//! The texts of `Status::clock_warning`, which name the member whose clock is wrong.
+//! The texts of `ProblemCode::ClockSkew`, which name the member whose clock is wrong.
 
 use quorumlite_base::status::Member;
 

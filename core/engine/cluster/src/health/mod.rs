@@ -6,6 +6,7 @@ pub(crate) mod fenced_locks;
 pub(crate) mod network_check;
 mod observed;
 pub(crate) mod observer;
+mod problems;
 pub(crate) mod resignation;
 pub(crate) mod space;
 pub(crate) mod status;

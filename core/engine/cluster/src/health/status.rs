@@ -16,7 +16,6 @@ use quorumlite_system::leases::ACTIVE_LOCK;
 use quorumlite_transport::Local;
 use tracing::Instrument;
 
-use super::clock_warning;
 use super::observer::Observer;
 use super::system_repair::SystemRepair;
 use super::tolerance::Tolerance;
@@ -36,15 +35,15 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Collects the node's status and metrics.
 pub struct Reporter {
-    consensus: Arc<Consensus>,
-    peers: Arc<Peers>,
-    observer: Arc<Observer>,
-    repair: Arc<SystemRepair>,
+    pub(super) consensus: Arc<Consensus>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) observer: Arc<Observer>,
+    pub(super) repair: Arc<SystemRepair>,
     backups: Arc<BackupService>,
     writes: Arc<Writes>,
     webhooks: Arc<Webhooks>,
-    databases: Arc<Databases>,
-    replica: Arc<Replica>,
+    pub(super) databases: Arc<Databases>,
+    pub(super) replica: Arc<Replica>,
     recorded: Mutex<Exporter>,
 }
 
@@ -98,27 +97,17 @@ impl Reporter {
         let turn_waiters = self.databases.reads.pool.turns.waiters();
         let expiry = self.observer.expiry();
         let now = env::wall_clock();
-        Status {
-            certificate_warning: expiry.as_ref().and_then(|expiry| expiry.warning(now)),
-            certificate_seconds_left: expiry.map(|expiry| expiry.seconds_left(now)),
+        let mut status = Status {
+            problems: Vec::new(),
+            certificate_seconds_left: expiry.as_ref().map(|expiry| expiry.seconds_left(now)),
             write_lock_holder: write_locks.holder,
             write_lock_held_us: write_locks.held_for.map(|held| held.as_micros() as u64),
             write_lock_waiters: write_locks.waiters + turn_waiters as u64,
             local_read_percent: (100 * local).checked_div(local + remote).map(|share| share as u32),
             failures_tolerated: (!is_dial_out).then(|| tolerance.failures()),
-            database_error: self
-                .databases
-                .files
-                .error()
-                .or_else(|| self.databases.files.folders.refusal()),
             kept_files: self.databases.files.kept_files(),
             unreplicated_files: self.databases.files.unreplicated_files(),
-            database_warning: self.databases.files.warning(),
-            files_warning: self.databases.files.folders.warning(),
-            commit_error: self.databases.committer.last_error(),
             wal_bytes: self.consensus.store().wals().bytes(),
-            wal_warning: self.consensus.store().wals().warning(),
-            failover_warning: self.failover_warning(&tolerance),
             can_stop: is_dial_out || tolerance.can_stop(self.replica.node_id()),
             node_id: self.replica.node_id().to_owned(),
             cluster_id: self.replica.identity.cluster_hex(),
@@ -138,14 +127,10 @@ impl Reporter {
 
             address: self.replica.address().map(str::to_owned),
             checked_index: self.databases.files.scrubber.checked_index(),
-            last_refusal: self.last_refusal(),
-            clock_warning: self.clock_warning(&members),
             backup_index: backups.as_ref().map_or(0, |report| report.index),
             backup_age_us: base_time.map(|time| self.backups.now().saturating_sub(time)),
             backup_lag_us: backups.as_ref().map(|report| report.lag_us),
-            backup_error: backups.and_then(|report| report.error),
             active_node: self.active_node(),
-            options_warning: self.peers.options_warning(),
             database_used_bytes: self.consensus.store().bytes(),
             disk_free_bytes: usage.disk.map(|disk| disk.free),
             version: VERSION,
@@ -158,12 +143,14 @@ impl Reporter {
             feeds: self.feeds(),
             http_url: self.peers.http_url(self.replica.node_id()),
             owner_pid: std::process::id(),
-            space_warning: self.space_warning(),
-            damage: self.repair.damage().or_else(|| self.replica.file_faults.damage()),
             suspended: self.replica.client.is_suspended(),
             connected: self.replica.is_connected(),
             staleness_us: self.consensus.reads.staleness().map(|age| age.as_micros() as u64),
-        }
+        };
+        let certificate = expiry.and_then(|expiry| expiry.warning(now));
+        let backups = backups.and_then(|report| report.error);
+        status.problems = self.problems(&status, &tolerance, certificate, backups);
+        status
     }
 
     /// Whether this voter responds and can store entries. A member that has not been polled yet
@@ -184,33 +171,6 @@ impl Reporter {
         }
         let mut claims = self.consensus.system_database().leases().claims(ACTIVE_LOCK);
         claims.pop().map(|claim| claim.node_id)
-    }
-
-    fn failover_warning(&self, tolerance: &Tolerance) -> Option<String> {
-        // Standalone nodes and dial-out replicas have no address.
-        self.replica.address()?;
-        let waiting =
-            self.consensus.membership.members().into_iter().filter(|m| m.info.awaits_vote);
-        tolerance.warning(&waiting.map(|m| m.node_id).collect::<Vec<_>>())
-    }
-
-    fn clock_warning(&self, members: &[Member]) -> Option<String> {
-        let database = self.consensus.system_database();
-        let recorded_us = database.timestamp_us();
-        let now_us = self.consensus.clock().now_us();
-        clock_warning::of_members(self.replica.node_id(), members).or_else(|| {
-            let leader = self.observer.leader_of(database.timestamp_term());
-            clock_warning::of_log(recorded_us, now_us, leader)
-        })
-    }
-
-    /// This node's own warning, and those of the other members with their names.
-    fn space_warning(&self) -> Option<String> {
-        let others = self.peers.health().into_iter();
-        let others =
-            others.filter_map(|(id, answer)| Some(format!("on {id}, {}", answer?.space_warning?)));
-        let all: Vec<_> = self.replica.space_warning().into_iter().chain(others).collect();
-        (!all.is_empty()).then(|| all.join("; "))
     }
 
     /// The feeds as of the applied index.

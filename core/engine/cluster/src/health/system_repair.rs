@@ -58,7 +58,7 @@ impl SystemRepair {
         env::spawn_tracked(tasks, task.instrument(span));
     }
 
-    /// See `Status::damage`.
+    /// See `ProblemCode::Damaged`.
     pub(super) fn damage(&self) -> Option<String> {
         let evidence = self.consensus.system_database().health().get().damage?;
         Some(match self.error.lock().as_deref() {

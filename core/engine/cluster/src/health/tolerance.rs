@@ -42,7 +42,7 @@ impl Tolerance {
         self.0.iter().all(|voters| others(voters) >= voters.majority())
     }
 
-    /// See `Status::failover_warning`. `waiting` names the members that wait for their vote.
+    /// See `ProblemCode::NoFailover`. `waiting` names the members that wait for their vote.
     pub(super) fn warning(&self, waiting: &[String]) -> Option<String> {
         let voters = self.0.iter().find(|voters| voters.spare() == 0)?;
         let reason = match (&voters.working[..], &voters.failed[..], waiting) {

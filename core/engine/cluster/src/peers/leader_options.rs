@@ -69,7 +69,7 @@ impl LeaderOptions {
     }
 }
 
-/// Describes how the options of `voters` differ, for `Status::options_warning`.
+/// Describes how the options of `voters` differ, for `ProblemCode::OptionsDiffer`.
 pub(crate) fn differences(voters: &[(String, LeaderOptions)]) -> Option<String> {
     let all = voters.iter().flat_map(|(_, options)| &options.digests);
     let names: BTreeSet<&str> = all.map(|option| option.name.as_str()).collect();

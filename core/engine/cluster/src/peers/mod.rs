@@ -281,7 +281,7 @@ impl Peers {
         self.options.lock().get(node_id).cloned()
     }
 
-    /// See `Status::options_warning`.
+    /// See `ProblemCode::OptionsDiffer`.
     pub(crate) fn options_warning(&self) -> Option<String> {
         let voters =
             self.consensus.membership.members().into_iter().filter(|m| m.role == Role::Voter);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorumlite::{Node, Status};
+use quorumlite::{Node, ProblemCode, Status};
 
 use super::say;
 
@@ -64,31 +64,22 @@ impl Alarms {
             self.0.insert(end.to_owned(), count + 1);
             changes.extend((count + 1 == polls).then_some(Change::Began(problem)));
         };
-        let failing = status.backup_error.map(|e| format!("the backups need attention: {e}"));
-        check(failing, 1, "backups work again");
-        check(status.space_warning, 1, "there is enough disk space again");
-        check(status.damage, 1, "this replica is repaired");
-        // The node has logged each file that it has set aside.
-        let is_news = |line: &&str| !status.kept_files.iter().any(|file| line.contains(file));
-        let mut warnings = status.database_warning.iter().flat_map(|all| all.lines());
-        let warning =
-            warnings.find(is_news).filter(|_| status.database_error.is_none()).map(str::to_owned);
-        check(status.database_error, OUTAGE_POLLS, "all databases can be used again");
-        check(warning, DATABASE_POLLS, "");
-        check(status.wal_warning, WAL_POLLS, "the WAL is small again");
-        check(status.options_warning, 1, "the voters have the same options again");
-        check(status.clock_warning, 1, "the clocks agree again");
-        check(status.failover_warning, FAILOVER_POLLS, "the cluster has failover again");
+        for &code in ProblemCode::ALL {
+            if let Some((polls, end)) = announcement(code) {
+                check(news(&status, code), polls, &end);
+            }
+        }
         let is_slow = status
             .members
             .iter()
             .any(|member| member.node_id == status.node_id && member.problem.is_some());
         let is_sound = status.address.is_some() && status.state != "stopped" && !is_slow;
+        let not_serving = status.problem(ProblemCode::NotServing);
         let (no_majority, other) = if is_sound && status.leader_id.is_none() {
-            (status.not_serving, None)
+            (not_serving, None)
         } else {
             // A dial-out replica is often offline.
-            (None, status.not_serving.filter(|_| status.failures_tolerated.is_some()))
+            (None, not_serving.filter(|_| status.failures_tolerated.is_some()))
         };
         let no_majority = no_majority.map(|reason| format!("the majority is lost: {reason}"));
         check(no_majority, OUTAGE_POLLS, "the cluster has a majority again");
@@ -104,8 +95,49 @@ impl Alarms {
     }
 }
 
+/// After how many polls a problem is printed, and the text for its end. `None` if it is not.
+fn announcement(code: ProblemCode) -> Option<(u64, String)> {
+    let (polls, end) = match code {
+        ProblemCode::BackupsFailing => (1, "backups work again"),
+        ProblemCode::LowSpace => (1, "there is enough disk space again"),
+        ProblemCode::Damaged => (1, "this replica is repaired"),
+        ProblemCode::DatabaseUnusable => (OUTAGE_POLLS, "all databases can be used again"),
+        ProblemCode::DatabaseAttention => (DATABASE_POLLS, ""),
+        ProblemCode::WalHeld => (WAL_POLLS, "the WAL is small again"),
+        ProblemCode::OptionsDiffer => (1, "the voters have the same options again"),
+        ProblemCode::ClockSkew => (1, "the clocks agree again"),
+        ProblemCode::NoFailover => (FAILOVER_POLLS, "the cluster has failover again"),
+        // `Alarms::update` tells a lost majority from the other reasons.
+        ProblemCode::NotServing => return None,
+        // These are logged where they arise.
+        ProblemCode::CertificateExpiry
+        | ProblemCode::FilesAttention
+        | ProblemCode::CommitFailed
+        | ProblemCode::PeerRefused => return None,
+        _ => return Some((OUTAGE_POLLS, format!("the problem {code} has ended"))),
+    };
+    Some((polls, end.to_owned()))
+}
+
+/// What to print about `code`, if the status has such a problem.
+fn news(status: &Status, code: ProblemCode) -> Option<String> {
+    let message = status.problem(code)?;
+    match code {
+        ProblemCode::BackupsFailing => Some(format!("the backups need attention: {message}")),
+        ProblemCode::DatabaseAttention => {
+            // The node has logged each file that it has set aside.
+            let is_news = |line: &&str| !status.kept_files.iter().any(|file| line.contains(file));
+            let is_usable = status.problem(ProblemCode::DatabaseUnusable).is_none();
+            message.lines().find(is_news).filter(|_| is_usable).map(str::to_owned)
+        }
+        _ => Some(message),
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use quorumlite::{Problem, ProblemSeverity};
+
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
@@ -114,7 +146,13 @@ mod tests {
         let node = Node::open(quorumlite::Config::new(dir.path()).node_id("n")).await.unwrap();
         let sound = node.status().unwrap();
         node.close().await.unwrap();
-        let mut sick = Status { failover_warning: Some("no failover".to_owned()), ..sound.clone() };
+        let mut sick = sound.clone();
+        let message = "no failover".to_owned();
+        sick.problems.push(Problem::new(
+            ProblemCode::NoFailover,
+            ProblemSeverity::Warning,
+            message,
+        ));
         sick.members[0].problem = Some("slow".to_owned());
         let mut alarms = Alarms::default();
         for _ in 0..2 {

@@ -188,7 +188,7 @@ fn a_dead_voter_is_reported_and_keeps_the_others_from_stopping() {
         outcome(&run(on("health --timeout 60", &all.dir(name), options), ""))
     };
     let status = all.until("n1", |status| status["failures_tolerated"] == 1);
-    assert_eq!(status["failover_warning"], Value::Null);
+    assert!(status["problems"].as_array().unwrap().iter().all(|p| p["code"] != "NO_FAILOVER"));
     assert_eq!(health(&all, "n1", "--can-stop").0, Some(0));
 
     // This does not depend on the periodic poll.

@@ -152,7 +152,10 @@ fn every_member_reports_that_the_leader_makes_no_backups() {
     let all_report =
         |holds: &dyn Fn(&Value) -> bool| dirs.each_ref().map(|dir| status_when(dir, holds));
     let lead = |id: &str| json(on("transfer --json", &dirs[1], id));
-    let has = |status: &Value, field: &str, text: &str| status[field].to_string().contains(text);
+    let has = |status: &Value, code: &str, text: &str| {
+        let mut problems = status["problems"].as_array().unwrap().iter();
+        problems.any(|p| p["code"] == code && p["message"].as_str().unwrap().contains(text))
+    };
     let verify = || outcome(&run(on("verify", &store, ""), ""));
 
     let nodes = start_all();
@@ -160,9 +163,12 @@ fn every_member_reports_that_the_leader_makes_no_backups() {
     ask(&dirs[0], "CREATE TABLE t(a)");
     let stored = status_when(&dirs[0], |_| true)["applied_index"].as_u64();
     for status in all_report(&|status| {
-        status["backup_index"].as_u64() >= stored && has(status, "options_warning", "not set on n3")
+        status["backup_index"].as_u64() >= stored && has(status, "OPTIONS_DIFFER", "not set on n3")
     }) {
-        assert!(status["backup_error"].is_null() && status["backup_age_us"].is_u64(), "{status}");
+        assert!(
+            !has(&status, "BACKUPS_FAILING", "") && status["backup_age_us"].is_u64(),
+            "{status}"
+        );
     }
     assert_eq!(verify().0, Some(0));
 
@@ -174,7 +180,7 @@ fn every_member_reports_that_the_leader_makes_no_backups() {
         status_when(&dirs[0], |_| verify().2.contains("lack the writes since"));
         let at_least = Some(written.elapsed().as_micros() as u64);
         all_report(&|status| {
-            has(status, "backup_error", "CONFIG_INVALID")
+            has(status, "BACKUPS_FAILING", "CONFIG_INVALID")
                 && status["backup_index"].as_u64() >= stored
                 && status["backup_lag_us"].as_u64() >= at_least
                 && status["backup_age_us"].as_u64() > status["backup_lag_us"].as_u64()
@@ -195,8 +201,8 @@ fn every_member_reports_that_the_leader_makes_no_backups() {
     let mut n3 = start(2, true);
     n3.wait_for("ready");
     all_report(&|status| {
-        status["options_warning"].is_null()
-            && status["backup_error"].is_null()
+        !has(status, "OPTIONS_DIFFER", "")
+            && !has(status, "BACKUPS_FAILING", "")
             && status["backup_index"].as_u64() >= status["applied_index"].as_u64()
     });
     assert_eq!(verify().0, Some(0));
