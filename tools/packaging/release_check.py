@@ -37,7 +37,6 @@ DOCUMENTS = [
     "docs/**/*.md",
     "*/README.md",
     "bindings-uniffi/*/README.md",
-    "core/*/README.md",
     "core/tool/*/README.md",
     "tests/*/README.md",
 ]
