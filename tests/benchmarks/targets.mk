@@ -49,6 +49,10 @@ bench-http: $(BENCH_SHIM) ## Compare the HTTP API with rqlite's (RQLITED)
 	$(BENCH_ENV) PYTHONPATH=tests/conformance $(PYTHON) $(BENCHMARKS)/http_api.py --dir $(TARGET) \
 		--quorumlite $(or $(PROGRAM),$(TARGET)/release/quorumlite) --rqlite $(RQLITED) $(BENCH_FLAGS)
 
+bench-rust: ## Measure single calls in Rust
+	$(BUILD_BENCH)
+	$(BENCH) calls $(BENCH_DIR) $(BENCH_FLAGS)
+
 bench-node: node-release ## Measure single calls in Node.js
 	cd $(BENCHMARKS)/node && npm install --silent --no-package-lock --ignore-scripts
 	node $(BENCHMARKS)/node/calls.mjs
