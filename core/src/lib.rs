@@ -60,18 +60,16 @@ mod api;
 mod backend;
 pub mod blocking;
 mod connection;
-#[doc(hidden)]
-pub mod folders;
 pub mod host;
 mod ipc;
 mod local;
 mod open;
 mod options;
 mod server;
-#[doc(hidden)]
-pub mod supervision;
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub mod tool;
 
 pub use api::backup::{
     Backup, BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions,
@@ -86,8 +84,6 @@ pub use api::migration::{
 };
 pub use api::node::Node;
 pub use api::offline::{accept_move, check, recover_lost_quorum, sign_out};
-#[doc(hidden)]
-pub use api::pages;
 pub use api::replicate::{replicate, replicate_with};
 pub use api::script::ScriptSummary;
 pub use api::session::{Session, SessionOptions};

@@ -13,8 +13,7 @@ pub(crate) mod lock;
 pub(crate) mod migration;
 pub(crate) mod node;
 pub(crate) mod offline;
-#[doc(hidden)]
-pub mod pages;
+pub(crate) mod places;
 pub(crate) mod replicate;
 pub(crate) mod script;
 mod script_keys;

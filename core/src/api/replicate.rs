@@ -108,7 +108,7 @@ fn await_existing_files(mount: &Mount, timeout: Duration) -> Result<()> {
 }
 
 fn mount(databases: &[PathBuf]) -> Result<Arc<Mount>> {
-    let places = crate::api::pages::set_places(crate::api::pages::parse_places(databases)?)?;
+    let places = crate::api::places::set_places(crate::api::places::parse_places(databases)?)?;
     places.search_links(usize::MAX);
     Mount::open(&quorumlite_cluster::canonical(places.dir())?)
 }

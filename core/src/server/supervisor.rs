@@ -1,4 +1,4 @@
-//! The node's side of [`supervision::report`](crate::supervision::report).
+//! The node's side of [`fences::report`](crate::tool::fences::report).
 
 use quorumlite_base::error::Result;
 use quorumlite_cluster::Activity;

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorumlite::pages::{Places, set_places};
+use quorumlite::tool::files::{Places, set_places};
 use quorumlite::{
     BackupOptions, Backups, Database, FeedOptions, LoadOptions, LockOptions, Node, Restore, Rights,
     Role, Value, WriteOptions, params,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumlite::pages::VFS_NAME;
+use quorumlite::tool::files::VFS_NAME;
 use quorumlite::{Consistency, Database};
 use rusqlite::{Connection, OpenFlags};
 

@@ -4,7 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use quorumlite::pages::names;
+use quorumlite::tool::files::names;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;

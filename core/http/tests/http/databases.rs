@@ -1,6 +1,6 @@
 //! The flag `db`, on a node that has several databases.
 
-use quorumlite::pages::{Mount, Places, set_places};
+use quorumlite::tool::files::{Mount, Places, set_places};
 use quorumlite::{BackupOptions, Config, Node};
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use quorumlite::pages::{Options, SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME};
+use quorumlite::tool::files::{Options, SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME};
 use quorumlite::{
     Consistency, Error, ErrorKind, Session, SessionOptions, TransactionMode, TransactionOptions,
 };

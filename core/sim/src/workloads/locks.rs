@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumlite::supervision::{ACTIVE_LOCK, fence};
+use quorumlite::tool::fences::{ACTIVE_LOCK, fence};
 use quorumlite::{Consistency, ErrorKind, Lock, LockOptions, Result, TransactionOptions};
 use quorumlite_cluster::{Caller, Write, log_index};
 use quorumlite_pages::MAIN;

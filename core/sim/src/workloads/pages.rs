@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use quorumlite::ProblemCode;
-use quorumlite::pages::{
+use quorumlite::tool::files::{
     Mount, Options, Places, SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME, set_places,
 };
 use rusqlite::{Connection, OpenFlags, Result};

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorumlite::pages::Options;
 use quorumlite::simulation::ConflictCause;
+use quorumlite::tool::files::Options;
 use quorumlite::{Cancel, Consistency, Error, Result, simulation};
 use quorumlite_cluster::{ClusterCore, ExternalId, transaction_receipt};
 use quorumlite_pages::MAIN;

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use quorumlite::pages::{Mount, resolve};
+use quorumlite::tool::files::{Mount, resolve};
 use serde_json::json;
 
 use crate::failure::Failure;

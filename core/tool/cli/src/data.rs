@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorumlite::driver::{AutoDecompress, has_backup_header};
-use quorumlite::pages::{Places, copies_folder, resolve};
+use quorumlite::tool::files::{Places, copies_folder, resolve};
 use quorumlite::{
     BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, Consistency, Database,
     ErrorCode, LoadOptions, Node, WriteOptions,

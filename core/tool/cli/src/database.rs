@@ -2,7 +2,7 @@
 
 use clap::Args;
 use quorumlite::ErrorCode;
-use quorumlite::pages::MAIN;
+use quorumlite::tool::files::MAIN;
 use quorumlite::{Database, Node};
 
 use crate::failure::Failure;

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use quorumlite::pages::resolve;
+use quorumlite::tool::files::resolve;
 use quorumlite_folders::{DeletedFile, Trash};
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorumlite::Error;
-use quorumlite::pages::resolve;
+use quorumlite::tool::files::resolve;
 
 use crate::failure::Failure;
 

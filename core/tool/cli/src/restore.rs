@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use jiff::Timestamp;
-use quorumlite::pages::{Places, resolve};
+use quorumlite::tool::files::{Places, resolve};
 use quorumlite::{Config, Error, ErrorCode, ErrorKind, Node, Restore, Restored, StoredBackup};
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
-use quorumlite::pages::{PROGRESS_TARGET, Places, resolve, set_places};
+use quorumlite::tool::files::{PROGRESS_TARGET, Places, resolve, set_places};
 use quorumlite::{Error, ErrorCode, Event, EventKind, EventStream, Node, Role};
 use serde_json::json;
 

@@ -6,9 +6,9 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use quorumlite::tool::files::{Places, resolve};
 use quorumlite_base::error::Result;
 use quorumlite_base::host::{accounts, private};
-use quorumlite_pages::{Places, resolve};
 use rusqlite::params;
 
 use crate::database::Database;

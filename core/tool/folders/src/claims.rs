@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use quorumlite::tool::files::{FolderLock, Places, is_on_network};
 use quorumlite_base::error::{Error, Result};
-use quorumlite_pages::{FolderLock, Places, is_on_network};
 
 use crate::above;
 use crate::directory::cannot;

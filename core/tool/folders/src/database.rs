@@ -11,10 +11,9 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorumlite::tool::files::{FILES_DATABASE, FOLDER, Mount, Options, capture_error};
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::host::private;
-use quorumlite_pages::{FILES_DATABASE, FOLDER};
-use quorumlite_vfs::{Mount, Options, capture_error};
 use rusqlite::{Connection, OpenFlags, Params, Row, params};
 
 use crate::directory::cannot;
@@ -69,7 +68,7 @@ impl Database {
     }
 
     pub(crate) fn open(mount: &Mount, options: Options) -> Result<Database> {
-        quorumlite_vfs::register_bundled(false)?;
+        quorumlite::tool::files::register_bundled(false)?;
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
             | OpenFlags::SQLITE_OPEN_CREATE
             | OpenFlags::SQLITE_OPEN_NO_MUTEX;
@@ -77,7 +76,11 @@ impl Database {
         let folder = mount.dir().join(FOLDER);
         private::create_dir_all(&folder).map_err(cannot("create", &folder))?;
         checked(|| {
-            let sqlite = Connection::open_with_flags_and_vfs(path, flags, quorumlite_vfs::NAME)?;
+            let sqlite = Connection::open_with_flags_and_vfs(
+                path,
+                flags,
+                quorumlite::tool::files::VFS_NAME,
+            )?;
             sqlite.pragma_update(None, "quorumlite_options", options.to_string())?;
             sqlite.busy_timeout(options.timeout.min(std::time::Duration::from_secs(3600)))?;
             // The cache holds all pages of a commit.

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumlite::folders::Barrier;
+use quorumlite::tool::barriers::Barrier;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
@@ -397,7 +397,7 @@ mod tests {
 
     fn watched() -> (tempfile::TempDir, Events) {
         let home = tempfile::tempdir().unwrap();
-        let places = quorumlite_pages::Places::parse(&[home.path().join("app.db")]).unwrap();
+        let places = quorumlite::tool::files::Places::parse(&[home.path().join("app.db")]).unwrap();
         let events = Events::new(Selection::parse(&places, &[], &[], 0).unwrap().into()).unwrap();
         let directory = Directory::open(&home.path().canonicalize().unwrap()).unwrap().unwrap();
         events.watch(&directory).unwrap();

@@ -9,9 +9,9 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use quorumlite::folders::Machines;
+use quorumlite::tool::barriers::Machines;
+use quorumlite::tool::files::markers;
 use quorumlite_base::error::Result;
-use quorumlite_pages::markers;
 use rusqlite::params;
 use xxhash_rust::xxh3::Xxh3;
 

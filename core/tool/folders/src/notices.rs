@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use quorumlite::tool::files::FILES_TARGET;
 use quorumlite_base::sync::Mutex;
-use quorumlite_pages::store::FILES_TARGET;
 
 /// The status names at most this many files of each topic, and the log as many at a time.
 const MAX_LISTED: usize = 20;

@@ -4,8 +4,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use quorumlite::tool::files::FILES_TARGET;
 use quorumlite_base::host::accounts;
-use quorumlite_pages::store::FILES_TARGET;
 
 use crate::stat::Stat;
 

@@ -4,10 +4,10 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorumlite::folders::OwnedNode;
+use quorumlite::tool::barriers::OwnedNode;
+use quorumlite::tool::files::{Places, markers};
 use quorumlite_base::error::Result;
 use quorumlite_base::host::private;
-use quorumlite_pages::{Places, markers};
 
 use crate::database::{Database, State};
 use crate::directory::{Directory, cannot};

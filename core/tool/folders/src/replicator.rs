@@ -6,14 +6,15 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use quorumlite::Node;
-use quorumlite::folders::{Barrier, FolderReplicator, OwnedNode};
-use quorumlite::supervision::Fence;
+use quorumlite::tool::barriers::{
+    Barrier, FolderReplicator, OwnedNode, ReplicatedFolders, SyncFiles,
+};
+use quorumlite::tool::fences::Fence;
+use quorumlite::tool::files::{Mount, Options};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::threads;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_pages::proto::SyncFiles;
-use quorumlite_vfs::{Mount, Options, ReplicatedFolders};
 use tokio::sync::oneshot;
 
 use crate::claims::Claims;

@@ -5,9 +5,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
+use quorumlite::tool::files::{Places, RESERVED_SUFFIX, resolve};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::absolute;
-use quorumlite_pages::{Places, RESERVED_SUFFIX, resolve};
 
 /// What follows the name of a database in the names of SQLite's other files.
 pub(crate) const JOURNAL_SUFFIXES: [&str; 3] = ["-wal", "-shm", "-journal"];

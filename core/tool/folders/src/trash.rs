@@ -4,9 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use quorumlite::tool::files::{Mount, resolve};
 use quorumlite_base::error::{Error, Result};
-use quorumlite_pages::resolve;
-use quorumlite_vfs::Mount;
 use rusqlite::Row;
 
 use crate::database::{Database, ENTRY, convert, read_entry, read_path, seconds};

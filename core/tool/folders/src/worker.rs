@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use quorumlite::folders::Machines;
+use quorumlite::tool::barriers::Machines;
+use quorumlite::tool::files::{FILES_DATABASE, Mount, Options};
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorCode, Result};
-use quorumlite_pages::FILES_DATABASE;
-use quorumlite_vfs::{Mount, Options};
 use tokio::sync::oneshot;
 
 use crate::above;

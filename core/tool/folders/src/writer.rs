@@ -6,8 +6,8 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 
+use quorumlite::tool::files::RESERVED_SUFFIX;
 use quorumlite_base::error::Result;
-use quorumlite_pages::RESERVED_SUFFIX;
 use rustix::fs::{self, AtFlags, Gid, Mode, Timespec, Timestamps, UTIME_OMIT, Uid};
 use rustix::io::Errno;
 

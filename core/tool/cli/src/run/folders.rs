@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, OnceLock, mpsc};
 
-use quorumlite::pages::{Mount, Options, Places};
-use quorumlite::supervision::Fence;
+use quorumlite::tool::fences::Fence;
+use quorumlite::tool::files::{Mount, Options, Places};
 use quorumlite::{Error, ErrorCode, Node, Result};
 use quorumlite_folders::{
     Readiness, Replicator, Selection, check_folders, folders_variable, has_folders,

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumlite::pages::{FILES_TARGET, PROGRESS_TARGET};
-use quorumlite::supervision::{Fence, Instance};
+use quorumlite::tool::fences::{Fence, Instance};
+use quorumlite::tool::files::{FILES_TARGET, PROGRESS_TARGET};
 use quorumlite::{Error, Node, Result};
 
 use super::args::{Instances, RunArgs};

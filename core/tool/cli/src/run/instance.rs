@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use futures_util::FutureExt;
-use quorumlite::supervision::{Fence, Instance};
+use quorumlite::tool::fences::{Fence, Instance};
 
 use super::args::RunArgs;
 use super::command_exit::CommandExit;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumlite::supervision::{self, Fence};
+use quorumlite::tool::fences::{self, Fence};
 use quorumlite::{Config, Error, Node, Result};
 
 use super::replication::Replication;
@@ -43,7 +43,7 @@ pub async fn find(node: &Node, timeout: Duration) -> Result<Option<ActiveInstanc
     if status.address.is_none() {
         return Ok(Some(ActiveInstance { node: node.clone(), fence: None }));
     }
-    if supervision::report(node, None).await?.active_fence.is_none() {
+    if fences::report(node, None).await?.active_fence.is_none() {
         let own = status.members.iter().find(|member| member.node_id == status.node_id);
         let runs_here = own.is_some_and(|own| own.application.as_deref() == Some("active"));
         if runs_here && status.active_node.is_none() {
@@ -54,7 +54,7 @@ pub async fn find(node: &Node, timeout: Duration) -> Result<Option<ActiveInstanc
         return Ok(None);
     }
     // A machine that is cut off does not know that it has been replaced.
-    supervision::catch_up(node, timeout).await?;
-    let fence = supervision::report(node, None).await?.active_fence;
+    fences::catch_up(node, timeout).await?;
+    let fence = fences::report(node, None).await?.active_fence;
     Ok(fence.is_some().then(|| ActiveInstance { node: node.clone(), fence }))
 }

@@ -4,7 +4,7 @@ use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
-use quorumlite::supervision::{self, ACTIVE_LOCK, BEFORE_LOCK};
+use quorumlite::tool::fences::{self, ACTIVE_LOCK, BEFORE_LOCK};
 use quorumlite::{Error, ErrorCode, ErrorKind, Lock};
 use tokio::time::{sleep, timeout};
 
@@ -255,12 +255,9 @@ impl Supervisor<'_> {
                 may_try = !members.iter().any(|it| it.node_id != now.node_id && is_active(it));
             }
             if let Some(name) = lock.filter(|_| may_try)
-                && let Ok(Some(lock)) =
-                    supervision::try_lock(&self.held.node, name, LOCK_TIMEOUT).await
+                && let Ok(Some(lock)) = fences::try_lock(&self.held.node, name, LOCK_TIMEOUT).await
             {
-                self.monitor
-                    .intent
-                    .send_modify(|intent| intent.fence = Some(supervision::fence(&lock)));
+                self.monitor.intent.send_modify(|intent| intent.fence = Some(fences::fence(&lock)));
                 return Ok(Some(Some(lock)));
             }
             if let Some(line) = waiting_line(lock, &now).filter(|line| *line != said) {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorumlite::supervision::{self, Activity, Fence};
+use quorumlite::tool::fences::{self, Activity, Fence};
 use quorumlite::{Member, Node, Role, Status};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -180,7 +180,7 @@ impl Checker {
         // This comes first, so that the locks below are current if it succeeds.
         if !now.is_verified && last.outage.is_none() {
             now.is_verified =
-                !self.is_member || supervision::catch_up(&self.node, CALL_TIMEOUT).await.is_ok();
+                !self.is_member || fences::catch_up(&self.node, CALL_TIMEOUT).await.is_ok();
         }
         let mut reason = self.check_node(intent, &mut now).await;
         now.has_seen_active_node = last.has_seen_active_node || now.active_node.is_some();
@@ -209,8 +209,8 @@ impl Checker {
             activity.filter(|_| intent.updated.is_none_or(|at| at.elapsed() < MAX_SILENCE));
         // A job must not keep the lock for a supervisor that is gone.
         let reported = match self.job_of {
-            Some(fence) => timeout(CALL_TIMEOUT, supervision::observe(node, fence)).await,
-            None => timeout(CALL_TIMEOUT, supervision::report(node, activity)).await,
+            Some(fence) => timeout(CALL_TIMEOUT, fences::observe(node, fence)).await,
+            None => timeout(CALL_TIMEOUT, fences::report(node, activity)).await,
         };
         let (Ok(Ok(view)), Ok(status)) = (reported, node.status()) else {
             now.has_leader = false;

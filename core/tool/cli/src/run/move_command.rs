@@ -4,7 +4,8 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorumlite::{Config, Error, ErrorCode, Member, Node, Status, supervision};
+use quorumlite::tool::fences;
+use quorumlite::{Config, Error, ErrorCode, Member, Node, Status};
 use serde_json::json;
 
 use super::monitor::is_standby;
@@ -28,7 +29,7 @@ pub fn move_application(dir: &Path, member: Option<String>, json: bool) -> Resul
     require_database(dir)?;
     let target = NodeConnection::open(Config::new(dir).client_only(true))?.once(async |node| {
         let target = choose_target(node, member).await?;
-        let request = supervision::request_move(node, &target).await?;
+        let request = fences::request_move(node, &target).await?;
         let began = Instant::now();
         while node.status()?.active_node.as_ref() != Some(&target) {
             if began.elapsed() > TIMEOUT {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use quorumlite::pages::{Mount, Options, Places};
-use quorumlite::supervision::Fence;
+use quorumlite::tool::fences::Fence;
+use quorumlite::tool::files::{Mount, Options, Places};
 use quorumlite::{Error, Node, Result};
 
 use super::args::RunArgs;

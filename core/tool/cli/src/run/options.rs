@@ -57,8 +57,8 @@ impl Variables {
     }
 
     /// The options of the application's connections, without a fence.
-    pub fn of_connections(&self) -> quorumlite::pages::Options {
-        quorumlite::pages::Options {
+    pub fn of_connections(&self) -> quorumlite::tool::files::Options {
+        quorumlite::tool::files::Options {
             timeout: self.node.timeout.unwrap_or(DEFAULT_TIMEOUT),
             consistency: self.node.consistency.unwrap_or(Consistency::Acknowledged),
             fence: None,

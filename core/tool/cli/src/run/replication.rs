@@ -7,10 +7,10 @@ use std::time::Duration;
 use std::{env, fs};
 
 use quorumlite::host::create_data_directory;
-use quorumlite::pages::{
+use quorumlite::tool::fences::{Fence, Instance};
+use quorumlite::tool::files::{
     Mount, Options, Runner, Supervise, check_format, markers, parse_places, set_places,
 };
-use quorumlite::supervision::{Fence, Instance};
 use quorumlite::{Error, ErrorCode, Result};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite::host::accounts::is_root;
 use quorumlite::host::exposed;
-use quorumlite::pages::DENIALS_VARIABLE;
+use quorumlite::tool::files::DENIALS_VARIABLE;
 use quorumlite::{Error, ErrorCode, Result};
 use rustix::fs::{CWD, FileType, Mode, OFlags, mknodat};
 use tokio::sync::watch;

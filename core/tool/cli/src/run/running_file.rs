@@ -47,7 +47,7 @@ impl RunningFile {
     /// Whether the application of the data directory `dir` runs on this machine, or this process is a
     /// part of it.
     pub fn is_instance_here(dir: &Path) -> bool {
-        RunningFile::is_locked(dir) || quorumlite::supervision::Instance::of(dir).is_some()
+        RunningFile::is_locked(dir) || quorumlite::tool::fences::Instance::of(dir).is_some()
     }
 
     /// Whether some `run` holds the lock in the data directory `dir`.

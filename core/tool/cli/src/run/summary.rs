@@ -1,6 +1,7 @@
 //! The lines that say where the node is, and how many copies the data has.
 
-use quorumlite::{Node, Result, supervision};
+use quorumlite::tool::fences;
+use quorumlite::{Node, Result};
 
 use super::replication::Replication;
 use super::say;
@@ -31,7 +32,7 @@ pub async fn print(
         1 => "1 member".to_owned(),
         count => format!("{count} members"),
     };
-    say(match (is_new, supervision::report(node, None).await?.is_founder) {
+    say(match (is_new, fences::report(node, None).await?.is_founder) {
         (true, true) => format!("{name} founded a new cluster of {size}"),
         (true, false) => format!("{name} joined a cluster of {size} as a {role}"),
         (false, true) => format!("{name} is a {role} in a cluster of {size}, which it founded"),

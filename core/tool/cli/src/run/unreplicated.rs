@@ -25,8 +25,8 @@ use std::time::{Duration, Instant};
 
 use quorumlite::ErrorCode;
 use quorumlite::host::accounts;
-use quorumlite::pages::markers::BUSY_EXTENSION;
-use quorumlite::pages::{FOLDER, Mount, Options, Paths, original_path};
+use quorumlite::tool::files::markers::BUSY_EXTENSION;
+use quorumlite::tool::files::{FOLDER, Mount, Options, Paths, original_path};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 
 use super::command_exit::CommandExit;

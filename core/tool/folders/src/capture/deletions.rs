@@ -2,9 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use quorumlite::tool::files::{FILES_TARGET, Places};
 use quorumlite_base::error::Result;
-use quorumlite_pages::Places;
-use quorumlite_pages::store::FILES_TARGET;
 
 use crate::database::{Database, read_path, seconds};
 use crate::stat;

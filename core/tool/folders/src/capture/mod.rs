@@ -19,8 +19,8 @@ mod watched;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorumlite::tool::files::{Mount, Options};
 use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
-use quorumlite_vfs::{Mount, Options};
 
 use self::batch::{Batch, Work};
 use self::deletions::Deletions;

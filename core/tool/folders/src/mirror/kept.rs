@@ -4,8 +4,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::PathBuf;
 
-use quorumlite_pages::RESERVED_SUFFIX;
-use quorumlite_pages::store::FILES_TARGET;
+use quorumlite::tool::files::{FILES_TARGET, RESERVED_SUFFIX};
 
 use crate::directory::Directory;
 use crate::replica::KEPT;

@@ -33,7 +33,7 @@ pub fn create(cache: Option<PathBuf>, extension: &Path) -> Result<(TempDir, Path
 }
 
 fn create_in(parent: &Path, extension: &Path) -> io::Result<(TempDir, PathBuf)> {
-    let parent = quorumlite::pages::resolve(parent);
+    let parent = quorumlite::tool::files::resolve(parent);
     // From the top, so that nobody can change what has been checked.
     for folder in parent.ancestors().collect::<Vec<_>>().into_iter().rev() {
         if DirBuilder::new().mode(0o700).create(folder).is_ok() {

@@ -1,4 +1,4 @@
-//! The calls with which `quorumlite run` replicates an application's own SQLite files.
+//! Tells a node which of an application's own SQLite files it replicates.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -8,15 +8,8 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::private::{self, Existing};
 use quorumlite_cluster::DataDirectory;
-pub use quorumlite_pages::PROGRESS_TARGET;
-pub use quorumlite_pages::proto::{Runner, Supervise};
 use quorumlite_pages::store::stored_synced_index;
-pub use quorumlite_pages::store::{FILES_TARGET, copies_folder, original_path};
-pub use quorumlite_pages::{FOLDER, MAIN, Paths, Places, markers, names, resolve};
-pub use quorumlite_vfs::{
-    DENIALS_VARIABLE, Mount, NAME as VFS_NAME, Options, SQLITE_IOERR_COMMIT_UNKNOWN, Supervision,
-    interrupt_on_signals, register_bundled, register_in,
-};
+use quorumlite_pages::{Places, markers};
 
 /// How long another process may take to save its places.
 const SAVE_TIME: Duration = Duration::from_secs(5);

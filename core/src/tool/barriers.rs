@@ -5,7 +5,9 @@ use std::sync::Arc;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_cluster::ClusterCore;
 pub use quorumlite_cluster::{Barrier, FolderReplicator, Machines};
+pub use quorumlite_pages::proto::SyncFiles;
 use quorumlite_system::Fence;
+pub use quorumlite_vfs::ReplicatedFolders;
 
 use crate::api::node::Node;
 use crate::backend::Route;
