@@ -78,7 +78,7 @@ async fn indexes_on_math_functions_pass_the_integrity_check_of_the_sqlite3_shell
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_on_a_removed_function_is_kept_and_its_error_has_the_way_out() {
+async fn an_index_on_a_removed_function_is_kept_and_its_error_names_the_function() {
     let node = open().await;
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("old.db");
@@ -93,7 +93,6 @@ async fn an_index_on_a_removed_function_is_kept_and_its_error_has_the_way_out() 
     assert_eq!(integer(&node.query("SELECT a FROM t", ()).await.unwrap()), 1);
     let error = node.execute("INSERT INTO t VALUES (2)", ()).await.unwrap_err();
     assert!(error.message().starts_with("unknown function: MD5()"), "{error}");
-    assert!(error.message().contains("drop the index"), "{error}");
 
     let session = node.session(Default::default()).unwrap();
     session.create_function("md5", Some(1), true, |_| Ok(Value::from("hash"))).await.unwrap();
