@@ -32,7 +32,6 @@ const STACK_BYTES: usize = 16 << 20;
 /// Keeps the folders of one machine equal to the cluster's, or while it is active, the other way
 /// round.
 pub struct Replicator {
-    node: Node,
     owned: OwnedNode,
     requests: mpsc::Sender<Request>,
     shared: Arc<Shared>,
@@ -133,7 +132,7 @@ impl Replicator {
             .map_err(threads::spawn_error)?;
         let shared = Arc::new(Shared { selection, notices, instance: Mutex::default() });
         owned.set_replicator(shared.clone());
-        Ok(Replicator { node: node.clone(), owned, requests, shared })
+        Ok(Replicator { owned, requests, shared })
     }
 
     /// Does this machine's part in choosing the source of new folders. The call must be repeated until
