@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use jiff::SignedDuration;
 use jiff::civil::{self, DateTime};
+use jiff::fmt::temporal::Pieces;
 
 const EPOCH: DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 const EARLIEST: DateTime = civil::datetime(0, 1, 1, 0, 0, 0, 0);
@@ -27,10 +28,11 @@ pub(crate) fn format(time: SystemTime) -> String {
 
 /// Reads ISO 8601. As in SQLite, a time without an offset is in UTC.
 pub fn parse(text: &str) -> Option<SystemTime> {
-    if let Ok(with_offset) = text.parse::<jiff::Timestamp>() {
-        return with_offset.try_into().ok();
-    }
-    let since_epoch = text.parse::<DateTime>().ok()?.duration_since(EPOCH);
+    // A `Timestamp` cannot hold the last day of the year 9999.
+    let pieces = Pieces::parse(text).ok()?;
+    let local = pieces.date().to_datetime(pieces.time().unwrap_or(civil::Time::midnight()));
+    let offset = pieces.to_numeric_offset().map_or(0, |offset| offset.seconds());
+    let since_epoch = local.duration_since(EPOCH) - SignedDuration::from_secs(offset.into());
     if since_epoch < SignedDuration::ZERO {
         UNIX_EPOCH.checked_sub(since_epoch.unsigned_abs())
     } else {
