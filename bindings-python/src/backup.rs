@@ -16,7 +16,8 @@ pub(crate) struct NativeBackup(pub(crate) ProcessLocal<Backup>);
 
 #[pymethods]
 impl NativeBackup {
-    /// Returns `bytes | dict[str, Any]`: output, progress or summary.
+    /// Returns output, progress or summary.
+    #[cfg_attr(false, returns = "bytes | dict[str, Any]")]
     fn next(&self, py: Python<'_>) -> PyResult<Operation> {
         self.0.finish(py, |backup| async move {
             Ok(match backup.next().await? {
@@ -49,7 +50,7 @@ impl NativeUpload {
         self.0.finish(py, |upload| async move { upload.write(chunk).await.map(|()| Success::Done) })
     }
 
-    /// Returns `dict[str, Any]`.
+    #[cfg_attr(false, returns = "dict[str, Any]")]
     fn finish(&self, py: Python<'_>, key: Any<'_, '_>) -> PyResult<Operation> {
         let key = convert::optional_text("key", key)?;
         let cancel = Cancel::new();

@@ -6,7 +6,7 @@ use crate::convert::{self, Any};
 use crate::node::NativeNode;
 use crate::operation::Operation;
 
-/// Returns `NativeNode`.
+#[cfg_attr(false, returns = "NativeNode")]
 #[pyfunction]
 pub(crate) fn open_database(
     py: Python<'_>,

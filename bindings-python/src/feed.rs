@@ -53,7 +53,7 @@ fn to_webhook(webhook: Any<'_, '_>) -> PyResult<Webhook> {
     })
 }
 
-/// Returns `NativeFeed`.
+#[cfg_attr(false, returns = "NativeFeed")]
 #[pyfunction]
 pub(crate) fn open_feed(
     py: Python<'_>,
@@ -79,7 +79,8 @@ pub(crate) struct NativeFeed(ProcessLocal<State>);
 
 #[pymethods]
 impl NativeFeed {
-    /// Returns `bool`: true once `take` has a commit, false at the timeout and after `close`.
+    /// Returns true once `take` has a commit, false at the timeout and after `close`.
+    #[cfg_attr(false, returns = "bool")]
     fn ready(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
         let (call, state) = self.0.begin(py)?;
         let timeout = convert::seconds("timeout", timeout)?;
@@ -89,7 +90,8 @@ impl NativeFeed {
         })
     }
 
-    /// Returns `tuple[Any, ...] | None`: the next commit, unless another caller took it.
+    /// Returns the next commit, unless another caller took it.
+    #[cfg_attr(false, returns = "tuple[Any, ...] | None")]
     fn take(&self, py: Python<'_>) -> PyResult<Option<Py<PyAny>>> {
         let (_call, state) = self.0.begin(py)?;
         let commit = state.inbox.take(py, state.feed.is_closed())?;

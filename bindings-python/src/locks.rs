@@ -10,7 +10,8 @@ use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::outcome::Success;
 
-/// Returns `Any`: a `NativeLock`, or None if the lock is held and `wait` is false.
+/// Returns a `NativeLock`, or None if the lock is held and `wait` is false.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 pub(crate) fn take_lock(
     py: Python<'_>,
@@ -34,7 +35,8 @@ pub(crate) fn take_lock(
     })
 }
 
-/// Returns `dict[str, Any] | None`, once the holder's token differs from `known`.
+/// Returns once the holder's token differs from `known`.
+#[cfg_attr(false, returns = "dict[str, Any] | None")]
 #[pyfunction]
 pub(crate) fn next_lock_holder(
     py: Python<'_>,
@@ -84,7 +86,8 @@ impl NativeLock {
         self.lock.process.forked()
     }
 
-    /// Returns `bool`: whether it is no longer held, within `timeout`.
+    /// Returns whether it is no longer held, within `timeout`.
+    #[cfg_attr(false, returns = "bool")]
     fn lost(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, lock) = self.lock.begin(py)?;
         let timeout = convert::seconds("timeout", timeout)?.unwrap_or(std::time::Duration::MAX);

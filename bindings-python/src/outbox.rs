@@ -12,7 +12,8 @@ use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::{tuple_of, value_to_py};
 
-/// Returns `int`: the write's ID.
+/// Returns the write's ID.
+#[cfg_attr(false, returns = "int")]
 #[pyfunction]
 pub(crate) fn outbox_add(
     py: Python<'_>,
@@ -25,7 +26,8 @@ pub(crate) fn outbox_add(
     Operation::start_inline(py, &call, work)
 }
 
-/// Returns `list[tuple[int, str, Any, Any]]`: the fields of each `quorumlite.OutboxWrite`.
+/// Returns the fields of each `quorumlite.OutboxWrite`.
+#[cfg_attr(false, returns = "list[tuple[int, str, Any, Any]]")]
 #[pyfunction]
 pub(crate) fn outbox_list(
     py: Python<'_>,

@@ -41,7 +41,8 @@ pub(crate) struct NativeQueuedWrite(ProcessLocal<QueuedWrite>);
 
 #[pymethods]
 impl NativeQueuedWrite {
-    /// Cancelling the wait does not cancel the write. Returns `Result`.
+    /// Cancelling the wait does not cancel the write.
+    #[cfg_attr(false, returns = "Result")]
     fn wait(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, write) = self.0.begin(py)?;
         let process = self.0.process;

@@ -6,7 +6,7 @@ use crate::convert::{self, Any};
 use crate::generated::*;
 use crate::{node::NativeNode, operation::Operation, options, outcome::Success};
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn drop_feed(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -16,7 +16,7 @@ fn drop_feed(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<O
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn resume_feed(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -26,7 +26,7 @@ fn resume_feed(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn feeds(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -38,7 +38,7 @@ fn feeds(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn flush(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -48,14 +48,14 @@ fn flush(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Op
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn databases(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     Operation::start_inline(py, &call, async move { node.databases().await.map(Success::new) })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn drop_database(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -65,7 +65,7 @@ fn drop_database(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResu
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn suspend(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -76,14 +76,14 @@ fn suspend(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     )
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn resume(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     Operation::start_detached(py, &call, async move { node.resume().await.map(|()| Success::Done) })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn lock_holder(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -93,7 +93,7 @@ fn lock_holder(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn wait_for_leader(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -103,7 +103,7 @@ fn wait_for_leader(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> P
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn transfer_leadership(
     py: Python<'_>,
@@ -119,7 +119,7 @@ fn transfer_leadership(
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn promote(
     py: Python<'_>,
@@ -135,7 +135,7 @@ fn promote(
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn demote(
     py: Python<'_>,
@@ -153,7 +153,7 @@ fn demote(
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn remove_member(
     py: Python<'_>,
@@ -171,7 +171,7 @@ fn remove_member(
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn leave(
     py: Python<'_>,
@@ -187,7 +187,7 @@ fn leave(
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn reset_clock(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -197,7 +197,7 @@ fn reset_clock(py: Python<'_>, node: &NativeNode, timeout: Any<'_, '_>) -> PyRes
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn content_hash(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -206,7 +206,7 @@ fn content_hash(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn members(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -218,7 +218,7 @@ fn members(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn rotate_backup_key(
     py: Python<'_>,
@@ -232,7 +232,7 @@ fn rotate_backup_key(
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn issue_token(
     py: Python<'_>,
@@ -252,7 +252,7 @@ fn issue_token(
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn revoke_token(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -262,7 +262,7 @@ fn revoke_token(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResul
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn tokens(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -274,7 +274,7 @@ fn tokens(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn set_token(py: Python<'_>, node: &NativeNode, token: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
@@ -284,7 +284,7 @@ fn set_token(py: Python<'_>, node: &NativeNode, token: Any<'_, '_>) -> PyResult<
     })
 }
 
-/// Returns `Any`.
+#[cfg_attr(false, returns = "Any")]
 #[pyfunction]
 fn sign_out(
     py: Python<'_>,

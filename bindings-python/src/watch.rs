@@ -11,7 +11,7 @@ use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::Rows;
 
-/// Returns `NativeWatch`.
+#[cfg_attr(false, returns = "NativeWatch")]
 #[pyfunction]
 pub(crate) fn open_watch(
     py: Python<'_>,
@@ -38,7 +38,8 @@ pub(crate) struct NativeWatch(ProcessLocal<State>);
 
 #[pymethods]
 impl NativeWatch {
-    /// Returns `bool`: true once `take` has a result, false at the timeout and after `close`.
+    /// Returns true once `take` has a result, false at the timeout and after `close`.
+    #[cfg_attr(false, returns = "bool")]
     fn ready(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
         let (call, state) = self.0.begin(py)?;
         let timeout = convert::seconds("timeout", timeout)?;

@@ -24,6 +24,8 @@ LABEL_FILES = {
     "Severity": "engine/cluster/src/check.rs",
     "ProblemSeverity": "engine/base/src/problem.rs",
 }
+# The values of the fields that are a `&str` in Rust too.
+CHOICES = {"state": ["leader", "follower", "candidate", "learner", "stopped"]}
 # Structs that an application passes to `open`. The first field is required.
 INPUT_FILES = {
     "Config": "engine/cluster/src/config/mod.rs",
@@ -99,17 +101,15 @@ class Field:
 
     @property
     def choices(self) -> list[str]:
-        """The possible strings: an enum's variants, or the list after "One of" in the doc."""
+        """The possible strings: an enum's variants, or those in CHOICES."""
         if enum := (ENUMS | LABELS).get(self.type):
             return [variant.name for variant in enum.fields]
-        return re.findall(r"`(\w+)`", self.doc.partition("One of ")[2])
+        return CHOICES.get(self.name, []) if self.type == "&str" else []
 
     @property
     def default_note(self) -> str:
-        """A sentence with the default, unless the doc already gives it."""
-        if self.default and "default" not in self.doc:
-            return f" Default: `{self.default}`."
-        return ""
+        """A sentence with the default, if that is a literal."""
+        return f" Default: `{self.default}`." if self.default else ""
 
     @property
     def check(self) -> str:
@@ -204,9 +204,10 @@ def read_struct(name: str, file: str, omit: Collection[str] = ()) -> Type:
 
 
 def read_config_options(file: str) -> Iterator[Field]:
-    """The fields of `Config` are private. Its options are the setters under "# Options"."""
+    """The fields of `Config` are private. Its options are the `impl` that lacks `new`."""
     yield Field("dir", "The data directory. It is created if it does not exist.", "PathBuf")
-    [options] = [impl for impl in core_module(file).impls if impl.doc.startswith("# Options")]
+    impls = [impl for impl in core_module(file).impls if impl.name == "Config"]
+    [options] = [impl for impl in impls if all(each.name != "new" for each in impl.functions)]
     for setter in options.functions:
         if not setter.is_public:
             continue

@@ -35,12 +35,12 @@ def pyo3_settings(function: Function) -> rust_syntax.Arguments:
 
 
 def result_type(function: Function, owner: str | None = None) -> str:
-    """A comment with "Returns `int`" gives the type that Rust's `Operation` or `PyAny` hides."""
+    """`#[cfg_attr(false, returns = "int")]` gives the type that `Operation` or `PyAny` hides."""
     declared = translate(function.result, RESULT_TYPES | {"Self": owner})
-    stated = re.search(r"Returns `([^`]+)`", function.doc)
+    stated = function.attributes.get("cfg_attr", {}).get("returns")
     if declared == "Operation":
-        return f"Operation[{stated[1] if stated else 'None'}]"
-    return stated[1] if stated else declared
+        return f"Operation[{stated or 'None'}]"
+    return stated or declared
 
 
 def parameters(function: Function):

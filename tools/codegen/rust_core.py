@@ -23,6 +23,7 @@ OWN_FLAGS = {
     "timeout",
     "token",
 }
+ADDRESS_FLAGS = {"advertise", "http", "join", "listen", "peers"}
 VALUE_NAMES = {"path": "FILE", "u32": "COUNT", "duration": "SECONDS", "bytes": "BYTES"}
 HELP = Style(lambda name: name, "null", config="")
 
@@ -44,9 +45,8 @@ FROM_PROTOBUF = {
 
 
 def flag_settings(option: Field) -> str:
-    has_addresses = option.repeated and "addresses" in option.doc.lower()
     settings = ["long"]
-    if has_addresses or "`host:port`" in option.doc:
+    if option.name in ADDRESS_FLAGS:
         settings.append('value_name = "HOST:PORT"')
     elif option.check in VALUE_NAMES:
         settings.append(f'value_name = "{VALUE_NAMES[option.check]}"')

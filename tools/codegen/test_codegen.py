@@ -62,6 +62,14 @@ def test_a_new_option_and_status_field_reach_every_language(copy):
     assert generate(copy, "--check").returncode == 0
 
 
+def test_a_comment_does_not_decide_a_type(copy):
+    insert(copy, STATUS, "/// One of `short` or `long`.\n    pub nap_kind: String,")
+    written = [line.removeprefix("wrote ") for line in generate(copy).stdout.splitlines()]
+    text = "".join((copy / name).read_text("utf-8") for name in written)
+    assert "nap_kind: str" in text
+    assert "napKind: string" in text
+
+
 def test_a_consistency_level_is_never_optional_in_swift(copy):
     """Otherwise `.none` would mean `nil`."""
     place = "core/src/options.rs", "pub struct WriteOptions {\n"
@@ -117,7 +125,8 @@ def test_a_new_method_reaches_java_and_the_declarations(copy):
     node = "bindings-node/src/node.rs", "#[napi]\nimpl NativeNode {\n"
     insert(copy, node, "#[napi]\n    pub fn nap(&self, time: Option<f64>) -> Call<f64> {\n    }")
     python = "bindings-python/src/node.rs", "#[pymethods]\nimpl NativeNode {\n"
-    insert(copy, python, "/// Returns `int`.\n    fn nap(&self) -> PyResult<Operation> {\n    }")
+    head = '/// Returns `str`.\n    #[cfg_attr(false, returns = "int")]'
+    insert(copy, python, f"{head}\n    fn nap(&self) -> PyResult<Operation> {{\n    }}")
     written = [line.removeprefix("wrote ") for line in generate(copy).stdout.splitlines()]
     text = "".join((copy / name).read_text("utf-8") for name in written)
     assert "public fun nap(time: Duration?): CompletableFuture<Long>" in text

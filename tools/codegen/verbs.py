@@ -96,7 +96,8 @@ def python():
     yield "use crate::{node::NativeNode, operation::Operation, options, outcome::Success};"
     for verb in VERBS:
         parameters = "".join(f", {name}: Any<'_, '_>" for name in verb.parameters)
-        yield f"\n/// Returns `Any`.\n#[pyfunction] fn {verb.name}(py: Python<'_>, "
+        yield '\n#[cfg_attr(false, returns = "Any")]'
+        yield f"#[pyfunction] fn {verb.name}(py: Python<'_>, "
         yield f"node: &NativeNode{parameters}) -> PyResult<Operation> {{"
         yield "let (call, node) = node.begin(py)?;"
         for name, rust in verb.parameters.items():
