@@ -14,7 +14,7 @@ use crate::api::session::{Session, SessionOptions};
 use crate::api::transaction::Transaction;
 use crate::backend::Backend;
 use crate::connection::{TransactionMode, TransactionOptions, TransactionResult};
-use crate::local::write_queue::{group_len, only_result};
+use crate::handle::write_queue::{group_len, only_result};
 use crate::options::WriteOptions;
 
 /// How long a script's reader or a migration's function may keep other writers waiting between two

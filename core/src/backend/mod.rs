@@ -24,9 +24,9 @@ use tokio_util::task::TaskTracker;
 
 use self::deferred::Deferred;
 use self::statement_hook::StatementHook;
+use crate::handle::write_queue::WriteQueues;
 use crate::ipc::client::RemoteNode;
 use crate::local::LocalNode;
-use crate::local::write_queue::WriteQueues;
 
 /// A handle on one database.
 #[derive(Clone)]

@@ -14,11 +14,11 @@ use quorumlite_system::CommandResult;
 use quorumlite_vfs::CONDITIONS_TABLE;
 
 use super::{Backend, Route};
+use crate::handle::write_queue::GroupSender;
 use crate::ipc::protocol::outbox_call::Call;
 use crate::ipc::protocol::reply::Body;
 use crate::ipc::protocol::{Empty, OutboxAdded, OutboxCall, OutboxRecords, body_of, request};
 use crate::local::LocalNode;
-use crate::local::write_queue::GroupSender;
 use crate::options::ReadOptions;
 
 impl Backend {

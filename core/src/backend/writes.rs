@@ -11,9 +11,9 @@ use quorumlite_sqlite::{Step, first_keyword};
 use quorumlite_system::{Action, CommandResult, Key};
 
 use super::{Backend, Opened, Route};
+use crate::handle::write_queue::{GroupSender, PendingAdmission};
 use crate::ipc::protocol::CheckKey;
 use crate::ipc::protocol::subscription_call::Call;
-use crate::local::write_queue::{GroupSender, PendingAdmission};
 use crate::options::WriteOptions;
 
 impl Backend {

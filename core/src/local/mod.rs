@@ -3,8 +3,6 @@
 
 mod open;
 mod read;
-mod write_failures;
-pub(crate) mod write_queue;
 mod writes;
 
 use std::sync::Arc;
@@ -28,7 +26,7 @@ use quorumlite_sqlite::Pool;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::local::write_queue::WriteQueues;
+use crate::handle::write_queue::WriteQueues;
 
 /// A handle to a node in this process. Clones close together.
 #[derive(Clone)]

@@ -13,7 +13,7 @@ use quorumlite_cluster::{Caller, ClusterCore, Write, codec, log_index};
 use quorumlite_system::{Action, CommandResult, Key};
 
 use super::LocalNode;
-use crate::local::write_queue::GroupSender;
+use crate::handle::write_queue::GroupSender;
 
 impl LocalNode {
     /// Changes a lock or a feed, which the metrics omit. This works while the handle closes.

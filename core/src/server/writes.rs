@@ -9,9 +9,9 @@ use quorumlite_system::proto::RequestId;
 use quorumlite_system::{CommandResult, Key};
 
 use super::client::Client;
+use crate::handle::write_queue::GroupSender;
 use crate::ipc::protocol::write_call::Call;
 use crate::ipc::protocol::{Reply, WriteCall, claim_of, reply, unsupported};
-use crate::local::write_queue::GroupSender;
 
 pub(super) async fn handle(
     client: &Client,

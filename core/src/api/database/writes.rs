@@ -17,7 +17,7 @@ use super::Database;
 use crate::api::bulk;
 use crate::api::script::{ScriptSummary, execute_script};
 use crate::api::transaction::check_enclosing;
-use crate::local::write_queue::QueuedWrite;
+use crate::handle::write_queue::QueuedWrite;
 use crate::options::WriteOptions;
 
 impl Database {

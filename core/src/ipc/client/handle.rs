@@ -18,9 +18,9 @@ use tokio_util::task::TaskTracker;
 use super::attachment::{Attachment, Dialer};
 use super::link::{CallError, Link};
 use super::status_cache::StatusCache;
+use crate::handle::write_queue::WriteQueues;
 use crate::ipc::protocol::{Reply, request};
 use crate::local::LocalNode;
-use crate::local::write_queue::WriteQueues;
 
 /// How long closing waits for writes in flight.
 const WRITES_WAIT: Duration = Duration::from_secs(2);

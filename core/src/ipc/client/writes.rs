@@ -14,9 +14,9 @@ use quorumlite_system::proto::{Command, Receipt};
 use quorumlite_system::{Action, CommandResult, Key};
 
 use super::{CallError, RemoteNode};
+use crate::handle::write_queue::GroupSender;
 use crate::ipc::protocol::write_call::Call;
 use crate::ipc::protocol::{WriteCall, WriteGroup, reply, request, unexpected};
-use crate::local::write_queue::GroupSender;
 
 impl RemoteNode {
     /// Replicas keep the result of the request until it is dropped.
