@@ -1,12 +1,27 @@
 //! Splits SQL text at statements and parameters, without compiling it.
 
-use quorumlite_sqlite::{after_blanks, offset_in, split_first, tokens};
+use quorumlite_sqlite::{Pragma, after_blanks, offset_in, split_first, tokens};
 
 const MAX_PARAMETER: usize = 32_766;
+const POOL_SETTINGS: [&str; 6] = [
+    "busy_timeout",
+    "case_sensitive_like",
+    "foreign_keys",
+    "legacy_alter_table",
+    "query_only",
+    "recursive_triggers",
+];
 
 /// Whether `sql` holds only whitespace, comments and semicolons.
 pub fn is_blank(sql: &str) -> bool {
     after_blanks(sql).is_empty()
+}
+
+/// The name of the PRAGMA, if `sql` changes one of a session's settings that a pool must give to all
+/// of its connections.
+pub fn setting_changed_by(sql: &str) -> Option<String> {
+    let Pragma { name, argument: Some(_) } = Pragma::of(sql)? else { return None };
+    POOL_SETTINGS.contains(&name.as_str()).then_some(name)
 }
 
 /// The non-empty statements of a script, each with its leading comments and its semicolon. The last

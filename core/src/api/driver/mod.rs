@@ -19,7 +19,7 @@ pub use quorumlite_sqlite::{
 pub use url::{apply_url, connection_defaults, connection_options, parse_url};
 pub use url_value::UrlValue;
 
-pub use crate::api::sql_text::{is_blank, split_at_parameters, split_script};
+pub use crate::api::sql_text::{is_blank, setting_changed_by, split_at_parameters, split_script};
 pub use quorumlite_cluster::WritePosition;
 
 pub use crate::api::watch::WrittenTables;
