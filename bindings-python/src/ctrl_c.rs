@@ -30,7 +30,7 @@ extern "C" fn count_and_forward(signal: c_int) {
 /// Must be called on Python's main thread, which is the only one that may set handlers.
 pub(crate) fn watch() {
     IS_WATCHING.set(true);
-    quorumlite::tool::files::interrupt_on_signals(|| {
+    quorumlite::driver::interrupt_on_signals(|| {
         if IS_WATCHING.get() { COUNT.load(Ordering::Acquire) } else { 0 }
     });
     // SAFETY: all zeros is a valid `sigaction`. Without `SA_SIGINFO`, a value other than the two

@@ -32,7 +32,7 @@ pub(crate) fn driver_file(
 /// Adds the VFS to the SQLite that `library` exports or links to. Returns false if it has none.
 #[pyfunction]
 pub(crate) fn register_vfs(py: Python<'_>, library: PathBuf) -> PyResult<bool> {
-    quorumlite::tool::files::register_in(&library).map_err(|e| to_py(py, e))
+    quorumlite::driver::register_in(&library).map_err(|e| to_py(py, e))
 }
 
 /// Makes Ctrl-C end the calling thread's waits for a node, until SIGINT gets another handler.

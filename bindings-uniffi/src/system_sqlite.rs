@@ -33,7 +33,7 @@ fn load() -> std::result::Result<Exec, Box<dyn std::error::Error>> {
         let library: &Library = Box::leak(Box::new(Library::new(LIBRARY)?));
         *library.get::<Exec>(c"sqlite3_exec")?
     };
-    let is_sqlite = quorumlite::tool::files::register_in(Path::new(LIBRARY))?;
+    let is_sqlite = quorumlite::driver::register_in(Path::new(LIBRARY))?;
     if is_sqlite { Ok(exec) } else { Err("it is not SQLite".into()) }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use quorumlite::tool::files::{MAIN, names};
+use quorumlite::driver::{MAIN, names};
 use quorumlite::{Database, Error, ErrorCode};
 use serde_json::json;
 

@@ -1,7 +1,9 @@
 //! File policy: where an application's databases are, and how its processes reach them.
 
 // Which paths are replicated, and by which node.
-pub use quorumlite_pages::{FolderLock, Paths, Places, is_on_network, resolve};
+#[cfg(target_os = "linux")]
+pub use quorumlite_pages::FolderLock;
+pub use quorumlite_pages::{Paths, Places, is_on_network, resolve};
 
 pub use crate::api::places::{check_format, parse_places, set_places};
 
@@ -18,9 +20,3 @@ pub use quorumlite_pages::proto::{Runner, Supervise};
 // The targets of the log records that tell the user about files.
 pub use quorumlite_pages::PROGRESS_TARGET;
 pub use quorumlite_pages::store::FILES_TARGET;
-
-pub use quorumlite_pages::{MAIN, names};
-pub use quorumlite_vfs::{
-    NAME as VFS_NAME, SQLITE_IOERR_COMMIT_UNKNOWN, interrupt_on_signals, register_bundled,
-    register_in,
-};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorumlite::tool::files::SQLITE_IOERR_COMMIT_UNKNOWN;
+use quorumlite::driver::SQLITE_IOERR_COMMIT_UNKNOWN;
 use quorumlite::{
     Config, Consistency, Error, ErrorCode, LockOptions, Node, ReadOptions, Result, TransactionMode,
     TransactionOptions, WriteOptions,

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorumlite::tool::files::SQLITE_IOERR_COMMIT_UNKNOWN;
+use quorumlite::driver::SQLITE_IOERR_COMMIT_UNKNOWN;
 use quorumlite::{Config, Consistency, Node};
 use quorumlite_base::error::ConflictCause;
 use rusqlite::Connection;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumlite::tool::files::VFS_NAME;
+use quorumlite::driver::VFS_NAME;
 use quorumlite::{Consistency, Database};
 use rusqlite::{Connection, OpenFlags};
 

@@ -14,7 +14,7 @@ pub const SYSTEM: &str = "state/quorumlite.system";
 /// A connection of a real driver to the database of `node`. Its calls block.
 pub fn driver(node: &Node) -> Connection {
     let file = quorumlite::driver::file(node, None, None).expect("an open node");
-    let vfs = quorumlite::tool::files::VFS_NAME;
+    let vfs = quorumlite::driver::VFS_NAME;
     let connection = Connection::open_with_flags_and_vfs(file.path, OpenFlags::default(), vfs);
     let connection = connection.expect("a connection");
     connection.execute_batch(&file.pragma).expect("its options");

@@ -4,7 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use quorumlite::tool::files::names;
+use quorumlite::driver::names;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;

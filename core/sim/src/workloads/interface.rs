@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use quorumlite::tool::files::{Options, SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME};
+use quorumlite::driver::{SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME};
+use quorumlite::tool::files::Options;
 use quorumlite::{
     Consistency, Error, ErrorKind, Session, SessionOptions, TransactionMode, TransactionOptions,
 };

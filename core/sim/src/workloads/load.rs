@@ -1,7 +1,7 @@
 //! The bank, in a database of its own. Clients back it up, and load their backups while others use
 //! it.
 
-use quorumlite::tool::files::VFS_NAME;
+use quorumlite::driver::VFS_NAME;
 use quorumlite::{BackupOptions, Consistency, LoadOptions};
 use rusqlite::{Connection, OpenFlags};
 

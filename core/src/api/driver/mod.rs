@@ -12,9 +12,16 @@ pub(crate) use linger::{close_lingering_in, close_obstructing};
 pub use quorumlite_archive::encrypted_file::has_header as has_backup_header;
 #[doc(hidden)]
 pub use quorumlite_cluster::backup::file::AutoDecompress;
+#[doc(hidden)]
+pub use quorumlite_pages::{MAIN, names};
 pub use quorumlite_sqlite::{
     Pragma, Verb, appended_table, check_not_utf16, created_table, dropped_table, first_keyword,
     first_statement, is_one_of, offset_in, reads_counters, setting_of, tokens, unquote,
+};
+#[doc(hidden)]
+pub use quorumlite_vfs::{
+    NAME as VFS_NAME, SQLITE_IOERR_COMMIT_UNKNOWN, interrupt_on_signals, register_bundled,
+    register_in,
 };
 pub use url::{apply_url, connection_defaults, connection_options, parse_url};
 pub use url_value::UrlValue;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use quorumlite::ErrorCode;
-use quorumlite::tool::files::MAIN;
+use quorumlite::driver::MAIN;
 use quorumlite::{Database, Node};
 
 use crate::failure::Failure;

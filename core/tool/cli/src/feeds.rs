@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorumlite::tool::files::MAIN;
+use quorumlite::driver::MAIN;
 use quorumlite::{FeedInfo, FeedOptions, Webhook, WebhookFormat};
 use serde_json::json;
 

@@ -68,7 +68,7 @@ impl Database {
     }
 
     pub(crate) fn open(mount: &Mount, options: Options) -> Result<Database> {
-        quorumlite::tool::files::register_bundled(false)?;
+        quorumlite::driver::register_bundled(false)?;
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
             | OpenFlags::SQLITE_OPEN_CREATE
             | OpenFlags::SQLITE_OPEN_NO_MUTEX;
@@ -76,11 +76,8 @@ impl Database {
         let folder = mount.dir().join(FOLDER);
         private::create_dir_all(&folder).map_err(cannot("create", &folder))?;
         checked(|| {
-            let sqlite = Connection::open_with_flags_and_vfs(
-                path,
-                flags,
-                quorumlite::tool::files::VFS_NAME,
-            )?;
+            let sqlite =
+                Connection::open_with_flags_and_vfs(path, flags, quorumlite::driver::VFS_NAME)?;
             sqlite.pragma_update(None, "quorumlite_options", options.to_string())?;
             sqlite.busy_timeout(options.timeout.min(std::time::Duration::from_secs(3600)))?;
             // The cache holds all pages of a commit.

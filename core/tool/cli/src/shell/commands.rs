@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{BufReader, Write};
 
-use quorumlite::tool::files::MAIN;
+use quorumlite::driver::MAIN;
 use quorumlite::{BackupOptions, LoadOptions, Node, SessionOptions};
 
 use super::input::Input;

@@ -20,7 +20,7 @@ mod separated;
 use std::io::{self, BufReader, Cursor, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use quorumlite::tool::files::MAIN;
+use quorumlite::driver::MAIN;
 use quorumlite::{
     Consistency, Error, ErrorCode, Node, Rows, Session, SessionOptions, complete_statements,
 };
