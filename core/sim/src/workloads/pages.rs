@@ -6,9 +6,8 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use quorumlite::ProblemCode;
-use quorumlite::tool::files::{
-    Mount, Options, Places, SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME, set_places,
-};
+use quorumlite::driver::{SQLITE_IOERR_COMMIT_UNKNOWN, VFS_NAME};
+use quorumlite::tool::files::{Mount, Options, Places, set_places};
 use rusqlite::{Connection, OpenFlags, Result};
 
 use super::histories;
