@@ -33,7 +33,7 @@ def problem_codes():
     yield f"\n### Problem codes\n\n{STYLE.doc(codes)}\n"
     yield "| code | severity and meaning |\n|---|---|"
     for code in codes.fields:
-        yield f"| `{code.name.upper()}` | {STYLE.doc(code)} |"
+        yield f"| `{code.name.upper()}` | {STYLE.text(code.doc)} |"
 
 
 def page():
