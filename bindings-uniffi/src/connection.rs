@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorumlite::driver::{self, SharedNode};
-use quorumlite::{
-    Cancel, ConnectionSetting, Consistency, Error, ErrorCode, Node, Session, SessionOptions,
-};
+use quorumlite::{ConnectionSetting, Consistency, Error, ErrorCode, Node, Session, SessionOptions};
+use quorumlite_ffi::SqlHandle;
 
-use crate::direct::{Registration, Target};
 use crate::node::{NativeNode, install_http};
 use crate::operation::{Result, detachable};
 use crate::runtime::{is_exiting, runtime};
+use crate::targets::Registration;
 
 /// The native handle of a blocking connection, whose statements are direct calls. Dropping it
 /// rolls back any open transaction and releases the node.
@@ -21,7 +20,6 @@ pub struct NativeConnection {
     node: Node,
     session: Session,
     consistency: Option<Consistency>,
-    closed: Cancel,
     registration: Registration,
     /// `None` on the application's own node, and after closing.
     share: Mutex<Option<SharedNode>>,
@@ -70,7 +68,6 @@ impl NativeConnection {
             consistency: options.consistency,
             session: node.session(options)?,
             node,
-            closed: Cancel::new(),
             registration: Registration::default(),
             share: Mutex::new(share),
         }))
@@ -79,9 +76,9 @@ impl NativeConnection {
 
 #[uniffi::export]
 impl NativeConnection {
-    /// The key for direct calls.
-    pub fn direct_key(&self) -> u64 {
-        self.registration.key(Target::Connection(self.session.clone(), self.closed.clone()))
+    /// The key for SQL calls.
+    pub fn sql_key(&self) -> u64 {
+        self.registration.key(SqlHandle::Session(self.session.clone()).into())
     }
 
     /// A handle that cannot close the node.
@@ -97,7 +94,6 @@ impl NativeConnection {
 
     /// Rolls back and releases the node. Blocks. (UniFFI reserves the name `close`.)
     pub fn end(&self) -> Result<()> {
-        self.closed.cancel();
         let share = self.share.lock().take();
         runtime()?.block_on(async move {
             self.session.close().await;

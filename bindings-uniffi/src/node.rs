@@ -4,18 +4,18 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
 use std::time::Duration;
 
 use quorumlite::{Node, VoterPolicy};
+use quorumlite_ffi::SqlHandle;
 use tokio::sync::watch;
 
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
-use crate::direct::{Registration, Target};
 use crate::events::NativeEvents;
-use crate::generated::{Config, ReadOptions, Status, WriteOptions};
-use crate::operation::{Result, cancellable, detachable, inline};
+use crate::generated::{Config, Status, WriteOptions};
+use crate::operation::{Result, cancellable, detachable};
 use crate::queue::NativeQueuedWrite;
-use crate::rows::Rows;
 use crate::runtime::{register, runtime, unregister};
-use crate::value::{ExecuteResult, Params, Statement};
+use crate::targets::{Registration, Target};
+use crate::value::Statement;
 
 /// The native handle of a node, or of one of its databases. A node that is dropped without
 /// `shutdown` closes in the background.
@@ -46,7 +46,7 @@ pub async fn open_node(
     install_http();
     let config = quorumlite::Config::try_from(config)?;
     let node = cancellation.run(cancellable(Node::open(config))).await?;
-    Ok(node.map(|node| NativeNode::new(register(node.clone()), node, OnceLock::new())))
+    Ok(node.map(NativeNode::owned))
 }
 
 pub(crate) fn install_http() {
@@ -68,45 +68,6 @@ impl Drop for NativeNode {
 /// Timeouts are in seconds and default to the node's.
 #[uniffi::export]
 impl NativeNode {
-    /// Runs one write, and returns when it is committed and applied.
-    pub async fn execute(
-        &self,
-        statement: Statement,
-        options: WriteOptions,
-    ) -> Result<ExecuteResult> {
-        let node = self.node.clone();
-        let options = options.try_into()?;
-        let work = async move { node.execute_with(statement.into(), options).await };
-        detachable(work).await.map(Into::into)
-    }
-
-    /// Runs several statements as one write, all or nothing, with a result for each.
-    pub async fn execute_batch(
-        &self,
-        statements: Vec<Statement>,
-        options: WriteOptions,
-    ) -> Result<Vec<ExecuteResult>> {
-        let node = self.node.clone();
-        let options = options.try_into()?;
-        let statements = statements.into_iter().map(Into::into).collect();
-        let work = async move { node.execute_batch_with(statements, options).await };
-        Ok(detachable(work).await?.into_iter().map(Into::into).collect())
-    }
-
-    /// Runs one statement for each of `rows`, as one write.
-    pub async fn execute_many(
-        &self,
-        sql: String,
-        rows: Vec<Params>,
-        options: WriteOptions,
-    ) -> Result<ExecuteResult> {
-        let node = self.node.clone();
-        let options = options.try_into()?;
-        let rows = rows.into_iter().map(Into::into).collect();
-        let work = async move { node.execute_many_with(sql, rows, options).await };
-        detachable(work).await.map(Into::into)
-    }
-
     /// Queues a write. If the queue stays full for `timeout`, nothing is written.
     pub async fn enqueue(
         &self,
@@ -118,28 +79,11 @@ impl NativeNode {
         cancellable(enqueued).await.map(NativeQueuedWrite::new)
     }
 
-    /// Runs a query. Cancellation stops it, here or on the leader, and returns `None`.
-    pub async fn query(
-        &self,
-        statement: Statement,
-        options: ReadOptions,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<Rows>> {
-        let node = self.node.clone();
-        let options = options.try_into()?;
-        let work = async move { node.query_with(statement.into(), options).await };
-        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
-    }
-
-    /// Runs a brief local read on this thread. On `None`, call `query`, which also reports errors.
-    pub fn try_query(&self, statement: Statement, options: ReadOptions) -> Option<Rows> {
-        inline(|| self.node.try_query_inline(&statement.into(), &options.try_into()?))
-            .map(Into::into)
-    }
-
-    /// The key for direct calls.
-    pub fn direct_key(&self) -> u64 {
-        self.registration.key(Target::Node(self.node.clone()))
+    /// The key for SQL calls.
+    pub fn sql_key(self: Arc<Self>) -> u64 {
+        let sql = SqlHandle::Database(self.node.clone().into());
+        let node = Arc::<Self>::downgrade(&self);
+        self.registration.key(Target { sql, node: Some(node) })
     }
 
     /// Whether this handle is closed, also by `sign_out`.
@@ -220,6 +164,11 @@ impl NativeNode {
         let registration = Registration::default();
         let close_result = Arc::new(Mutex::new(Ok(())));
         Arc::new(NativeNode { node, key, registration, closing, close_result })
+    }
+
+    /// A handle that closes `node`, at the latest when the process exits.
+    pub(crate) fn owned(node: Node) -> Arc<Self> {
+        NativeNode::new(register(node.clone()), node, OnceLock::new())
     }
 
     /// A handle whose closing and dropping leave `node` open.

@@ -1,9 +1,7 @@
 //! Runs one call on the core's runtime. If the caller drops the future, a write runs to completion,
 //! while opening and reading are cancelled.
 
-use std::cell::Cell;
 use std::future::Future;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use tokio::task::{AbortHandle, JoinHandle};
 
@@ -56,11 +54,9 @@ where
     join(call).await
 }
 
-/// Runs a read on the calling thread, except for every 256th. A Swift task that reads in a loop
-/// must suspend now and then, or it would keep its thread from other tasks.
-pub(crate) fn inline<T>(read: impl FnOnce() -> quorumlite::Result<Option<T>>) -> Option<T> {
-    thread_local!(static READS: Cell<u8> = const { Cell::new(0) });
-    READS.set(READS.get().wrapping_add(1));
-    // Swift ends the process if a function that cannot throw panics.
-    (READS.get() != 0).then(|| catch_unwind(AssertUnwindSafe(read)))?.ok()?.ok()?
+/// Blocks until `work` has finished. Its SQL runs on this thread.
+pub(crate) fn block_on<T>(work: impl Future<Output = quorumlite::Result<T>>) -> Result<T> {
+    let _entered = runtime()?.enter();
+    // Nothing asks it to stop, so it always has a result.
+    Ok(quorumlite_ffi::block_on(work, None).ok_or_else(NativeError::panic)??)
 }

@@ -3,17 +3,15 @@
 use std::sync::Arc;
 
 use quorumlite::{Session, StatementInfo};
+use quorumlite_ffi::SqlHandle;
 
 use crate::cancellation::Cancellation;
-use crate::direct::{Registration, Target};
 use crate::generated::{ScriptSummary, SessionOptions, WriteOptions};
 use crate::node::NativeNode;
-use crate::operation::{Result, cancellable, detachable, inline};
-use crate::transaction_result::NativeTransactionResult;
-use crate::value::Statement;
+use crate::operation::{Result, cancellable, detachable};
+use crate::targets::Registration;
 
-/// The native handle of a session. Dropping it rolls back any open transaction. A cancelled
-/// statement returns `None` and aborts its transaction.
+/// The native handle of a session. Dropping it rolls back any open transaction.
 #[derive(uniffi::Object)]
 pub struct NativeSession {
     session: Session,
@@ -30,40 +28,9 @@ impl NativeSession {
 
 #[uniffi::export]
 impl NativeSession {
-    /// The key for direct calls.
-    pub fn direct_key(&self) -> u64 {
-        self.registration.key(Target::Session(self.session.clone()))
-    }
-
-    /// Runs a brief local read on this thread. On `None`, call `execute`, which also reports
-    /// errors.
-    pub fn try_query(&self, statement: Statement) -> Option<Arc<NativeTransactionResult>> {
-        inline(|| self.session.try_query_inline(&statement.into()))
-            .map(NativeTransactionResult::new)
-    }
-
-    /// Runs any statement.
-    pub async fn execute(
-        &self,
-        statement: Statement,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<Arc<NativeTransactionResult>>> {
-        let session = self.session.clone();
-        let s = quorumlite::Statement::from(statement);
-        let work = async move { session.execute(s.sql, s.params).await };
-        Ok(cancellation.run(cancellable(work)).await?.map(NativeTransactionResult::new))
-    }
-
-    /// Runs several statements atomically and returns a result for each.
-    pub async fn execute_batch(
-        &self,
-        statements: Vec<Statement>,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<Vec<Arc<NativeTransactionResult>>>> {
-        let session = self.session.clone();
-        let work = async move { session.execute_batch(statements).await };
-        let results = cancellation.run(cancellable(work)).await?;
-        Ok(results.map(|all| all.into_iter().map(NativeTransactionResult::new).collect()))
+    /// The key for SQL calls.
+    pub fn sql_key(&self) -> u64 {
+        self.registration.key(SqlHandle::Session(self.session.clone()).into())
     }
 
     /// Returns a statement's parameters and columns without running it.

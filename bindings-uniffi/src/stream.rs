@@ -5,7 +5,6 @@ use std::sync::Arc;
 use quorumlite::{RowStream, Watch};
 
 use crate::cancellation::Cancellation;
-use crate::generated::ReadOptions;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable};
 use crate::rows::Rows;
@@ -25,11 +24,11 @@ enum Source {
 pub struct NativeStream {
     source: Source,
     /// Keeps the node open. `None` in a transaction, where `NativeAttempts` does that.
-    _node: Option<Arc<NativeNode>>,
+    _node: Option<Arc<dyn Send + Sync>>,
 }
 
 impl NativeStream {
-    pub(crate) fn new(rows: RowStream, node: Option<Arc<NativeNode>>) -> Arc<Self> {
+    pub(crate) fn new(rows: RowStream, node: Option<Arc<dyn Send + Sync>>) -> Arc<Self> {
         Arc::new(NativeStream { source: Source::Query(Arc::new(rows)), _node: node })
     }
 }
@@ -60,20 +59,6 @@ impl NativeStream {
 
 #[uniffi::export]
 impl NativeNode {
-    /// Starts streaming a result of any size. Cancellation stops it and returns `None`.
-    pub async fn query_stream(
-        self: Arc<Self>,
-        statement: Statement,
-        options: ReadOptions,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<Arc<NativeStream>>> {
-        let node = self.node.clone();
-        let options = options.try_into()?;
-        let work = async move { node.query_stream(statement.into(), options).await };
-        let rows = cancellation.run(cancellable(work)).await?;
-        Ok(rows.map(|rows| NativeStream::new(rows, Some(self))))
-    }
-
     /// Starts a live query. Cancellation stops it and returns `None`.
     pub async fn watch(
         self: Arc<Self>,

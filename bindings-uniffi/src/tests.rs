@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::operation::detachable;
 use crate::{
     Cancellation, Config, Consistency, NativeError, NativeNode, Params, ReadOptions, Role, Rows,
-    Statement, Value, open_node, open_nodes,
+    SqlCall, SqlReply, StartedSql, Statement, Value, open_node, open_nodes, start_sql,
 };
 
 struct Unpark(Thread);
@@ -56,9 +56,25 @@ fn open(config: Config) -> crate::operation::Result<Option<Arc<NativeNode>>> {
     wait(open_node(config, Cancellation::new()))
 }
 
-fn read(node: &NativeNode, statement: Statement, options: ReadOptions) -> Rows {
-    let rows = wait(node.query(statement, options, Cancellation::new()));
-    rows.expect("rows").expect("not cancelled")
+fn start(node: &Arc<NativeNode>, call: SqlCall) -> StartedSql {
+    start_sql(node.clone().sql_key(), call).expect("a valid call")
+}
+
+fn finish(started: StartedSql) -> SqlReply {
+    match started {
+        StartedSql::Finished { reply } => reply,
+        StartedSql::Pending { call } => wait(call.reply()).expect("a reply"),
+    }
+}
+
+fn write(text: &str) -> SqlCall {
+    SqlCall::Execute { statement: sql(text, Vec::new()), options: Default::default() }
+}
+
+fn read(node: &Arc<NativeNode>, statement: Statement, options: ReadOptions) -> Rows {
+    let reply = finish(start(node, SqlCall::Query { statement, options }));
+    let SqlReply::Queried { rows } = reply else { panic!("a query returns rows") };
+    rows
 }
 
 /// A result with one value.
@@ -66,7 +82,7 @@ fn single(column: &str, value: Value) -> Rows {
     quorumlite::Rows::new(vec![column.to_owned()], vec![vec![value.into()]]).into()
 }
 
-fn count(node: &NativeNode) -> Rows {
+fn count(node: &Arc<NativeNode>) -> Rows {
     let consistency = Some(Consistency::Linearizable);
     let options = ReadOptions { consistency, ..ReadOptions::default() };
     read(node, sql("SELECT count(*) FROM t", Vec::new()), options)
@@ -76,7 +92,7 @@ fn count(node: &NativeNode) -> Rows {
 fn values_round_trip_and_a_dropped_write_completes() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = open(config(dir.path())).expect("a node").expect("not cancelled");
-    wait(node.execute(sql("CREATE TABLE t(a)", Vec::new()), Default::default())).expect("a table");
+    finish(start(&node, write("CREATE TABLE t(a)")));
     let values = [
         Value::Null,
         Value::Integer { value: i64::MIN },
@@ -89,11 +105,8 @@ fn values_round_trip_and_a_dropped_write_completes() {
         assert_eq!(rows, single("?", v.clone()));
     }
 
-    // Polled once, so that it is under way, then dropped.
-    {
-        let mut call =
-            Box::pin(node.execute(sql("INSERT INTO t VALUES (1)", Vec::new()), Default::default()));
-        let _ = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    if let StartedSql::Pending { call } = start(&node, write("INSERT INTO t VALUES (1)")) {
+        call.cancel();
     }
     wait_until(|| count(&node) == single("count(*)", Value::Integer { value: 1 }));
 
@@ -153,7 +166,7 @@ fn invalid_options_are_config_errors() {
 
 #[test]
 fn a_malformed_direct_call_is_an_error() {
-    for request in [&[][..], &[0, 0, 0, 99], &[0, 0, 0, 1, 127, 255, 255, 255]] {
+    for request in [&[][..], &[0, 0, 0, 99], &[0, 0, 0, 1, 0, 0, 0, 1, 127, 255, 255, 255]] {
         assert_eq!(crate::direct::exchange(0, request)[0], 1);
     }
 }

@@ -4,16 +4,13 @@
 use std::sync::Arc;
 
 use quorumlite::{Attempts, Transaction};
+use quorumlite_ffi::SqlHandle;
 
 use crate::cancellation::Cancellation;
-use crate::direct::{Registration, Target};
 use crate::generated::TransactionOptions;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable, detachable};
-use crate::rows::Rows;
-use crate::stream::NativeStream;
-use crate::transaction_result::NativeTransactionResult;
-use crate::value::{Params, Statement};
+use crate::targets::Registration;
 
 /// The native handle that retries a transaction.
 #[derive(uniffi::Object)]
@@ -43,8 +40,7 @@ impl NativeAttempts {
     }
 }
 
-/// The native handle of a transaction. Dropping it rolls back. A cancelled statement returns `None`
-/// and aborts the transaction.
+/// The native handle of a transaction. Dropping it rolls back.
 #[derive(uniffi::Object)]
 pub struct NativeTransaction {
     pub(crate) tx: Transaction,
@@ -59,67 +55,6 @@ impl NativeTransaction {
 
 #[uniffi::export]
 impl NativeTransaction {
-    /// Runs a query that sees this transaction's writes.
-    pub async fn query(
-        &self,
-        statement: Statement,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<Rows>> {
-        let tx = self.tx.clone();
-        let s = quorumlite::Statement::from(statement);
-        let work = async move { tx.query(s.sql, s.params).await };
-        Ok(cancellation.run(cancellable(work)).await?.map(Into::into))
-    }
-
-    /// Streams a result of any size.
-    pub async fn query_stream(
-        &self,
-        statement: Statement,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<Arc<NativeStream>>> {
-        let tx = self.tx.clone();
-        let s = quorumlite::Statement::from(statement);
-        let work = async move { tx.query_stream(s.sql, s.params).await };
-        Ok(cancellation.run(cancellable(work)).await?.map(|rows| NativeStream::new(rows, None)))
-    }
-
-    /// Runs a write.
-    pub async fn execute(
-        &self,
-        statement: Statement,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<Arc<NativeTransactionResult>>> {
-        let tx = self.tx.clone();
-        let s = quorumlite::Statement::from(statement);
-        let work = async move { tx.execute(s.sql, s.params).await };
-        Ok(cancellation.run(cancellable(work)).await?.map(NativeTransactionResult::new))
-    }
-
-    /// Runs several statements atomically and returns a result for each.
-    pub async fn execute_batch(
-        &self,
-        statements: Vec<Statement>,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<Vec<Arc<NativeTransactionResult>>>> {
-        let tx = self.tx.clone();
-        let work = async move { tx.execute_batch(statements).await };
-        let results = cancellation.run(cancellable(work)).await?;
-        Ok(results.map(|all| all.into_iter().map(NativeTransactionResult::new).collect()))
-    }
-
-    /// Runs one statement for each of `rows`, atomically.
-    pub async fn execute_many(
-        &self,
-        sql: String,
-        rows: Vec<Params>,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<Arc<NativeTransactionResult>>> {
-        let tx = self.tx.clone();
-        let rows = rows.into_iter().map(Into::into).collect();
-        let work = async move { tx.execute_many(sql, rows).await };
-        Ok(cancellation.run(cancellable(work)).await?.map(NativeTransactionResult::new))
-    }
-
     /// The name of its database.
     pub fn database(&self) -> String {
         self.tx.database().to_owned()
@@ -137,15 +72,9 @@ impl NativeTransaction {
         detachable(async move { tx.end_savepoint(number, keep).await }).await
     }
 
-    /// The key for direct calls.
-    pub fn direct_key(&self) -> u64 {
-        self.registration.key(Target::Transaction(self.tx.clone()))
-    }
-
-    /// Commits, and returns the log index of the commit.
-    pub async fn commit(&self) -> Result<u64> {
-        let tx = self.tx.clone();
-        detachable(async move { tx.commit().await }).await
+    /// The key for SQL calls.
+    pub fn sql_key(&self) -> u64 {
+        self.registration.key(SqlHandle::Transaction(self.tx.clone()).into())
     }
 
     /// The log index of its commit, once it has committed.

@@ -7,9 +7,8 @@ use parking_lot::Mutex;
 use quorumlite::driver::split_at_parameters;
 use quorumlite::{Cancel, RowStream, Session, Statement, Value};
 
-use crate::operation::Result;
+use crate::operation::{Result, block_on};
 use crate::rows::Rows;
-use crate::runtime::runtime;
 
 /// The JVM's collectors handle arrays of 512 KiB or more slowly.
 const BATCH_BYTES: usize = 64 << 10;
@@ -28,25 +27,25 @@ impl NativeCursor {
         let mut ready = self.ready.lock();
         if ready.as_slice().is_empty() {
             let Some(rest) = &self.rest else { return Ok(None) };
-            let Some(rows) = runtime()?.block_on(rest.next_batch())? else { return Ok(None) };
+            let Some(rows) = block_on(rest.next_batch())? else { return Ok(None) };
             *ready = rows.into_values().into_iter();
         }
         Ok(Some(Rows::pack(&quorumlite::Rows::default(), ready.by_ref(), BATCH_BYTES)))
     }
 }
 
-/// Runs any statement. `closed` stops a read that does not use the session's own connection.
-/// Returns the first rows, a cursor for any others, and the number of changed rows.
+/// Runs any statement on this thread. Returns the first rows, a cursor for any others, and the
+/// number of changed rows.
 pub(super) fn execute(
     session: &Session,
-    closed: &Cancel,
     statement: crate::Statement,
 ) -> Result<(Rows, Option<Arc<NativeCursor>>, u64)> {
     let statement = Statement::new(by_index(statement.sql), statement.params);
-    let (mut result, rest) = match session.try_query_blocking(&statement, closed.clone()) {
+    // This returns far larger results whole than `execute_streaming`, and so holds no snapshot.
+    let (mut result, rest) = match session.try_query_blocking(&statement, Cancel::new()) {
         Ok(Some(result)) => (result, None),
         Err(error) if error.code() != ErrorCode::BusyResultTooLarge => return Err(error.into()),
-        _ => runtime()?.block_on(session.execute_streaming(statement.sql, statement.params))?,
+        _ => block_on(session.execute_streaming(statement.sql, statement.params))?,
     };
     let rows = result.take_rows();
     let head = rows.like(Vec::new());

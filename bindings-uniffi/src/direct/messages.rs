@@ -1,4 +1,4 @@
-//! The requests and replies of direct calls. Timeouts are in seconds.
+//! The requests and replies of direct calls.
 
 #![allow(missing_docs, reason = "each variant describes its fields")]
 
@@ -7,23 +7,20 @@ use std::sync::Arc;
 use quorumlite::StatementInfo;
 
 use super::blocking::NativeCursor;
-use crate::generated::{ReadOptions, WriteOptions};
 use crate::rows::Rows;
-use crate::transaction_result::NativeTransactionResult;
-use crate::value::{ExecuteResult, Statement};
+use crate::sql::{SqlCall, SqlReply};
+use crate::value::Statement;
 
 /// A direct call.
 #[derive(uniffi::Enum)]
 pub enum DirectRequest {
-    /// A brief local read on a node or session: `Queried`, or `Done` if it must be started instead.
-    TryQuery { statement: Statement, options: ReadOptions },
-    /// Starts a call under an ID of the caller's choice: its reply, or `Pending`.
-    Start { id: u64, call: AsyncCall },
-    /// Cancels a pending call: `Done`.
+    /// Starts a call: `Finished`, or `Pending` with its ID.
+    Start { call: SqlCall },
+    /// Cancels a pending call, unless it is a database's write or a commit: `Done`.
     Cancel { id: u64 },
     /// Blocks until a pending call completes: its ID as `Counted`.
     NextCompleted,
-    /// The reply to that call.
+    /// The reply to that call: `Finished`.
     TakeCompleted,
     /// Reads a counter of a session or connection: `Counted`.
     Count { counter: SessionCounter },
@@ -31,19 +28,6 @@ pub enum DirectRequest {
     Execute { statement: Statement },
     /// Compiles a statement of a connection, and blocks: `Described`.
     Describe { sql: String },
-}
-
-/// A call that may suspend.
-#[derive(uniffi::Enum)]
-pub enum AsyncCall {
-    /// On a node or transaction: `Queried`.
-    Query { statement: Statement, options: ReadOptions },
-    /// On a node: `Written`.
-    Write { statement: Statement, options: WriteOptions },
-    /// On a session or transaction: `Settled` or `Provisional`.
-    Execute { statement: Statement },
-    /// On a transaction: `Done`.
-    CommitTransaction,
 }
 
 /// A part of a session's state. Each is read separately, because reading one can cause a conflict.
@@ -59,30 +43,18 @@ pub enum SessionCounter {
 #[derive(uniffi::Enum)]
 pub enum DirectReply {
     Done,
-    Pending,
-    Queried {
-        rows: Rows,
+    Pending {
+        id: u64,
     },
-    Written {
-        result: ExecuteResult,
+    Finished {
+        reply: SqlReply,
     },
-    /// A statement's result with its final counters.
-    Settled {
-        rows: Rows,
-        rows_affected: u64,
-        last_insert_rowid: i64,
-        outbox_id: Option<u64>,
-    },
-    /// The result of a write in an optimistic transaction, which records the counters that are
-    /// read.
-    Provisional {
-        result: Arc<NativeTransactionResult>,
-    },
-    /// The first part of a result.
+    /// The first part of a result, and the setting of the connection that the statement changed.
     Batch {
         rows: Rows,
         rest: Option<Arc<NativeCursor>>,
         rows_affected: u64,
+        setting: Option<String>,
     },
     Described {
         info: StatementInfo,

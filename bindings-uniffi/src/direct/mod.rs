@@ -6,23 +6,22 @@ mod blocking;
 mod jni;
 mod messages;
 mod pending;
-mod targets;
 
 use std::panic::catch_unwind;
-use std::sync::Arc;
 
 pub use blocking::NativeCursor;
-pub use messages::{AsyncCall, DirectReply, DirectRequest, SessionCounter};
-use quorumlite::{Session, Statement, TransactionResult};
-pub(crate) use targets::{Registration, Target};
+pub use messages::{DirectReply, DirectRequest, SessionCounter};
+use quorumlite::Session;
+use quorumlite::driver::setting_changed_by;
+use quorumlite_ffi::SqlHandle;
 use uniffi::{Lift, Lower};
 
 use crate::UniFfiTag;
 
 use crate::error::NativeError;
-use crate::operation::Result;
-use crate::runtime::runtime;
-use crate::transaction_result::NativeTransactionResult;
+use crate::operation::{Result, block_on};
+use crate::sql::Call;
+use crate::targets::Target;
 
 /// Answers a serialized [`DirectRequest`] for the target `key`. The answer is 0 and a
 /// [`DirectReply`], or 1 and a [`NativeError`]. Never unwinds.
@@ -46,42 +45,20 @@ fn encode(reply: Result<DirectReply>) -> Vec<u8> {
 
 fn dispatch(key: u64, request: DirectRequest) -> Result<DirectReply> {
     match request {
-        DirectRequest::TryQuery { statement, options } => {
-            let statement = statement.into();
-            let rows = match &*Target::find(key)? {
-                Target::Node(node) => node.try_query_inline(&statement, &options.try_into()?),
-                Target::Session(session) => {
-                    session.try_query_inline(&statement).map(|r| r.map(|mut r| r.take_rows()))
-                }
-                _ => return Err(NativeError::invalid_request()),
-            };
-            // The asynchronous call reports any error, and counts it in the metrics.
-            Ok(rows.ok().flatten().map_or(DirectReply::Done, queried))
-        }
-        DirectRequest::Start { id, call } => pending::start(id, run(Target::find(key)?, call)),
+        DirectRequest::Start { call } => pending::start(Call::new(key, call)?),
         DirectRequest::Cancel { id } => {
             pending::cancel(id);
             Ok(DirectReply::Done)
         }
-        DirectRequest::Count { counter } => match &*Target::find(key)? {
-            Target::Session(session) | Target::Connection(session, _) => {
-                Ok(count(session, counter))
-            }
-            _ => Err(NativeError::invalid_request()),
-        },
-        DirectRequest::Execute { statement } => match &*Target::find(key)? {
-            Target::Connection(session, closed) => {
-                let (rows, rest, rows_affected) = blocking::execute(session, closed, statement)?;
-                Ok(DirectReply::Batch { rows, rest, rows_affected })
-            }
-            _ => Err(NativeError::invalid_request()),
-        },
-        DirectRequest::Describe { sql } => match &*Target::find(key)? {
-            Target::Connection(session, _) => {
-                Ok(DirectReply::Described { info: runtime()?.block_on(session.describe(sql))? })
-            }
-            _ => Err(NativeError::invalid_request()),
-        },
+        DirectRequest::Count { counter } => on_session(key, |session| Ok(count(session, counter))),
+        DirectRequest::Execute { statement } => on_session(key, |session| {
+            let setting = setting_changed_by(&statement.sql);
+            let (rows, rest, rows_affected) = blocking::execute(session, statement)?;
+            Ok(DirectReply::Batch { rows, rest, rows_affected, setting })
+        }),
+        DirectRequest::Describe { sql } => on_session(key, |session| {
+            Ok(DirectReply::Described { info: block_on(session.describe(sql))? })
+        }),
         DirectRequest::NextCompleted => {
             Ok(DirectReply::Counted { count: pending::next_completed().cast_signed() })
         }
@@ -89,33 +66,11 @@ fn dispatch(key: u64, request: DirectRequest) -> Result<DirectReply> {
     }
 }
 
-async fn run(target: Arc<Target>, call: AsyncCall) -> Result<DirectReply> {
-    Ok(match (&*target, call) {
-        (Target::Node(node), AsyncCall::Query { statement, options }) => {
-            queried(node.query_with(statement.into(), options.try_into()?).await?)
-        }
-        (Target::Node(node), AsyncCall::Write { statement, options }) => {
-            let result = node.execute_with(statement.into(), options.try_into()?).await?;
-            DirectReply::Written { result: result.into() }
-        }
-        (Target::Session(session), AsyncCall::Execute { statement }) => {
-            let Statement { sql, params, .. } = statement.into();
-            executed(session.execute(sql, params).await?)
-        }
-        (Target::Transaction(tx), AsyncCall::Query { statement, .. }) => {
-            let Statement { sql, params, .. } = statement.into();
-            queried(tx.query(sql, params).await?)
-        }
-        (Target::Transaction(tx), AsyncCall::Execute { statement }) => {
-            let Statement { sql, params, .. } = statement.into();
-            executed(tx.execute(sql, params).await?)
-        }
-        (Target::Transaction(tx), AsyncCall::CommitTransaction) => {
-            tx.commit().await?;
-            DirectReply::Done
-        }
-        _ => return Err(NativeError::invalid_request()),
-    })
+fn on_session(key: u64, call: impl FnOnce(&Session) -> Result<DirectReply>) -> Result<DirectReply> {
+    match &Target::find(key)?.sql {
+        SqlHandle::Session(session) => call(session),
+        _ => Err(NativeError::invalid_request()),
+    }
 }
 
 fn count(session: &Session, counter: SessionCounter) -> DirectReply {
@@ -126,20 +81,4 @@ fn count(session: &Session, counter: SessionCounter) -> DirectReply {
         SessionCounter::LastInsertRowid => session.last_insert_rowid(),
     };
     DirectReply::Counted { count }
-}
-
-fn queried(rows: quorumlite::Rows) -> DirectReply {
-    DirectReply::Queried { rows: rows.into() }
-}
-
-fn executed(result: TransactionResult) -> DirectReply {
-    if !result.is_settled() {
-        return DirectReply::Provisional { result: NativeTransactionResult::new(result) };
-    }
-    DirectReply::Settled {
-        rows: result.rows().into(),
-        rows_affected: result.rows_affected(),
-        last_insert_rowid: result.last_insert_rowid(),
-        outbox_id: result.outbox_id(),
-    }
 }

@@ -2,7 +2,7 @@
 //! never enter the JVM for them.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::task::{Context, Poll, Waker};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Condvar, Mutex};
 use tokio::task::AbortHandle;
@@ -11,7 +11,10 @@ use super::DirectReply;
 use crate::error::NativeError;
 use crate::operation::Result;
 use crate::runtime::runtime;
+use crate::sql::Call;
 
+static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+/// The calls that can be cancelled.
 static RUNNING: Mutex<BTreeMap<u64, AbortHandle>> = Mutex::new(BTreeMap::new());
 static COMPLETED: Mutex<VecDeque<(u64, Result<DirectReply>)>> = Mutex::new(VecDeque::new());
 static HAS_COMPLETED: Condvar = Condvar::new();
@@ -37,23 +40,25 @@ impl Drop for Completion {
     }
 }
 
-/// Polls `work` on this thread, which completes a brief statement in a transaction. Otherwise it
-/// returns `Pending`, and [`take_completed`] delivers the reply.
-pub(super) fn start(
-    id: u64,
-    work: impl Future<Output = Result<DirectReply>> + Send + 'static,
-) -> Result<DirectReply> {
-    let runtime = runtime()?;
-    let _entered = runtime.enter();
-    let mut work = Box::pin(work);
-    if let Poll::Ready(reply) = work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-        return reply;
+/// Returns `Finished` if `call` needs no waiting. Otherwise it returns `Pending`, and
+/// [`take_completed`] delivers the reply.
+pub(super) fn start(mut call: Call) -> Result<DirectReply> {
+    if let Some(reply) = call.try_finish()? {
+        return Ok(DirectReply::Finished { reply });
     }
+    let runtime = runtime()?;
+    let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
     let completion = Completion { id, reply: None };
+    let Call { work, is_stoppable } = call;
     // Locked first, because the task removes its entry.
     let mut running = RUNNING.lock();
-    running.insert(id, runtime.spawn(async move { completion.send(work.await) }).abort_handle());
-    Ok(DirectReply::Pending)
+    let task = runtime.spawn(async move {
+        completion.send(work.await.map(|reply| DirectReply::Finished { reply }));
+    });
+    if is_stoppable {
+        running.insert(id, task.abort_handle());
+    }
+    Ok(DirectReply::Pending { id })
 }
 
 /// Drops the work of a call, unless it has completed. The caller ignores its reply.

@@ -16,13 +16,16 @@ public class Database: @unchecked Sendable {
     // subclass for `Sendable`.
     let native: NativeNode
     let tracer: Tracer
+    private let sqlHandle: SqlHandle
     // Nil in a `Node`. Deallocating the parent would close the node.
     private let parent: Node?
 
     init(_ native: NativeNode, parent: Node?) {
         self.native = native
         self.parent = parent
-        tracer = Tracer(hook: parent?.tracer.hook ?? StatementHook(), database: native.name())
+        let tracer = Tracer(hook: parent?.tracer.hook ?? StatementHook(), database: native.name())
+        self.tracer = tracer
+        sqlHandle = SqlHandle(key: native.sqlKey(), of: native, tracer)
     }
 
     /// The name of the database, such as `main` or `users/ann`.
@@ -51,10 +54,7 @@ public class Database: @unchecked Sendable {
     ///     within a transaction that holds the write lock (`CONFIG_DEADLOCK`).
     @discardableResult
     func execute(_ statement: Statement, options: WriteOptions) async throws -> ExecuteResult {
-        ExecuteResult(
-            try await runWrite(statement.sql) { [native] in
-                try await native.execute(statement: statement.native, options: options)
-            })
+        ExecuteResult(try await sqlHandle.execute(statement, options).result)
     }
 
     /// Runs several statements as one atomic write, with a result for each.
@@ -69,10 +69,7 @@ public class Database: @unchecked Sendable {
     func executeBatch(
         _ statements: [Statement], options: WriteOptions
     ) async throws -> [ExecuteResult] {
-        let results = try await runWrite(statements.joinedSQL) { [native] in
-            try await native.executeBatch(statements: statements.map(\.native), options: options)
-        }
-        return results.map { ExecuteResult($0) }
+        try await sqlHandle.executeBatch(statements, options).map { ExecuteResult($0.result) }
     }
 
     /// Runs `sql` once with each of `rows` as its parameters, as one atomic write. The result has
@@ -87,10 +84,7 @@ public class Database: @unchecked Sendable {
     func executeMany(
         _ sql: String, _ rows: [Params], options: WriteOptions
     ) async throws -> ExecuteResult {
-        ExecuteResult(
-            try await runWrite(sql) { [native] in
-                try await native.executeMany(sql: sql, rows: rows.map(\.native), options: options)
-            })
+        ExecuteResult(try await sqlHandle.executeMany(sql, rows, options).result)
     }
 
     /// Queues a write and returns without waiting for its commit. Queued writes are sent in groups
@@ -132,17 +126,7 @@ public class Database: @unchecked Sendable {
     ///   - `unavailable` if the consistency level or the staleness limit cannot be met.
     ///   - `timeout` if the deadline passed.
     func query(_ statement: Statement, options: ReadOptions) async throws -> Rows {
-        try await tracer.run(statement.sql) {
-            try Task.checkCancellation()
-            if let rows = native.tryQuery(statement: statement.native, options: options) {
-                return Rows(rows)
-            }
-            return Rows(
-                try await cancellable { [native] in
-                    try await native.query(
-                        statement: statement.native, options: options, cancellation: $0)
-                })
-        }
+        try await sqlHandle.query(statement, options)
     }
 
     /// Runs a query and decodes all its rows: see `Row.decode`.
@@ -210,10 +194,7 @@ public class Database: @unchecked Sendable {
     /// }
     /// ```
     func queryStream(_ statement: Statement, options: ReadOptions) -> RowStream {
-        RowStream(trace: (tracer, statement.sql)) { [native] in
-            try await native.queryStream(
-                statement: statement.native, options: options, cancellation: $0)
-        }
+        sqlHandle.queryStream(statement, options)
     }
 
     /// Runs `body` in a transaction, commits it, and returns the result of `body`.
@@ -275,10 +256,13 @@ public class Database: @unchecked Sendable {
     public func executeScript(
         _ script: String, timeout: TimeInterval? = nil
     ) async throws -> ScriptSummary {
-        ScriptSummary(
-            try await runWrite(script) { [native] in
-                try await native.executeScript(script: script, options: .init(timeout: timeout))
-            })
+        try await tracer.run(script) {
+            try checkWrite(native)
+            return ScriptSummary(
+                try await detachable { [native] in
+                    try await native.executeScript(script: script, options: .init(timeout: timeout))
+                })
+        }
     }
 
     /// Runs a script file of any size.
@@ -364,15 +348,5 @@ public class Database: @unchecked Sendable {
     ) async throws -> BackupSummary {
         try checkWrite(native)
         return try await runUpload(native.beginLoad(), key: key, read)
-    }
-
-    /// Runs a native write that needs the write lock.
-    private func runWrite<T: Sendable>(
-        _ sql: @autoclosure () -> String, _ call: @escaping @Sendable () async throws -> T
-    ) async throws -> T {
-        try await tracer.run(sql()) {
-            try checkWrite(native)
-            return try await detachable(call)
-        }
     }
 }

@@ -7,9 +7,7 @@ internal import QuorumliteFFI
 public struct RowStream: AsyncSequence, Sendable {
     public typealias Element = Row
 
-    // Nil for a live query, which is not reported.
-    var trace: (tracer: Tracer, sql: String)?
-    let start: @Sendable (Cancellation) async throws -> NativeStream?
+    let start: @Sendable () async throws -> NativeStream
 
     public func makeAsyncIterator() -> Iterator { Iterator(state: .notStarted(self)) }
 
@@ -53,7 +51,7 @@ public struct RowStream: AsyncSequence, Sendable {
             case .ended: return nil
             case .reading(let begun): stream = begun
             case .notStarted(let rows):
-                stream = try await rows.begin()
+                stream = try await rows.start()
                 state = .reading(stream)
             }
             let rows = try await detachable(
@@ -65,14 +63,5 @@ public struct RowStream: AsyncSequence, Sendable {
         mutating func end() {
             (state, rest) = (.ended, nil)
         }
-    }
-
-    private func begin() async throws -> NativeStream {
-        guard let trace else { return try await startNative() }
-        return try await trace.tracer.run(trace.sql, startNative)
-    }
-
-    private func startNative() async throws -> NativeStream {
-        try await cancellable(abandoned: { $0.end() }, start)
     }
 }

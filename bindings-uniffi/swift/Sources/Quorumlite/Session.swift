@@ -12,11 +12,11 @@ internal import QuorumliteFFI
 /// Statements run one at a time. Cancelling one, or releasing the session, rolls back.
 public final class Session: Sendable {
     private let native: NativeSession
-    private let tracer: Tracer
+    private let sqlHandle: SqlHandle
 
     init(_ native: NativeSession, _ tracer: Tracer) {
         self.native = native
-        self.tracer = tracer
+        sqlHandle = SqlHandle(key: native.sqlKey(), of: native, tracer)
     }
 
     /// Runs any statement; query results are in `rows`. A failed statement usually leaves the
@@ -30,17 +30,7 @@ public final class Session: Sendable {
     ///   - `conflict` if another write changed what the transaction read. Roll back and retry.
     @discardableResult
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {
-        let statement = Statement(sql, params)
-        return try await tracer.run(sql) {
-            try Task.checkCancellation()
-            if let result = native.tryQuery(statement: statement.native) {
-                return TransactionResult(native: result)
-            }
-            return TransactionResult(
-                native: try await cancellable { [native] in
-                    try await native.execute(statement: statement.native, cancellation: $0)
-                })
-        }
+        TransactionResult(native: try await sqlHandle.execute(Statement(sql, params)))
     }
 
     /// Runs several statements atomically and returns a result for each.
@@ -48,13 +38,7 @@ public final class Session: Sendable {
     /// - Throws: `QuorumliteError` as for `execute`.
     @discardableResult
     public func executeBatch(_ statements: [Statement]) async throws -> [TransactionResult] {
-        let results = try await tracer.run(statements.joinedSQL) {
-            try await cancellable { [native] in
-                try await native.executeBatch(
-                    statements: statements.map(\.native), cancellation: $0)
-            }
-        }
-        return results.map { TransactionResult(native: $0) }
+        try await sqlHandle.executeBatch(statements).map { TransactionResult(native: $0) }
     }
 
     /// Returns a statement's parameters and columns without running it.

@@ -7,15 +7,16 @@ internal import QuorumliteFFI
 /// Cancelling a statement aborts the transaction.
 public final class Transaction: Sendable {
     let native: NativeTransaction
-    private let tracer: Tracer
+    fileprivate let sqlHandle: SqlHandle
 
     init(_ native: NativeTransaction, _ hook: StatementHook) {
         self.native = native
-        tracer = Tracer(hook: hook, database: native.database())
+        let tracer = Tracer(hook: hook, database: native.database())
+        sqlHandle = SqlHandle(key: native.sqlKey(), of: native, tracer)
     }
 
     /// The name of its database.
-    public var database: String { tracer.database }
+    public var database: String { native.database() }
 
     /// The log index of the commit; nil before it. Keep the transaction to read it afterwards.
     public var index: UInt64? { native.index() }
@@ -27,11 +28,7 @@ public final class Transaction: Sendable {
     ///   - `forbidden` if the statement writes.
     ///   - `busy` if the transaction exceeded its idle or total timeout.
     public func query(_ sql: String, _ params: Params = []) async throws -> Rows {
-        let statement = Statement(sql, params)
-        return Rows(
-            try await run(sql) { [native] in
-                try await native.query(statement: statement.native, cancellation: $0)
-            })
+        try await sqlHandle.query(Statement(sql, params))
     }
 
     /// Runs a query and decodes all its rows: see `Row.decode`.
@@ -73,10 +70,7 @@ public final class Transaction: Sendable {
     ///
     /// The iteration throws `QuorumliteError` as for `query`.
     public func queryStream(_ sql: String, _ params: Params = []) -> RowStream {
-        let statement = Statement(sql, params)
-        return RowStream(trace: (tracer, sql)) { [native] in
-            try await native.queryStream(statement: statement.native, cancellation: $0)
-        }
+        sqlHandle.queryStream(Statement(sql, params))
     }
 
     /// Runs a write.
@@ -88,11 +82,7 @@ public final class Transaction: Sendable {
     ///   - `busy` if the write lock was not free in time, or the transaction took too long.
     @discardableResult
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {
-        let statement = Statement(sql, params)
-        return TransactionResult(
-            native: try await run(sql) { [native] in
-                try await native.execute(statement: statement.native, cancellation: $0)
-            })
+        TransactionResult(native: try await sqlHandle.execute(Statement(sql, params)))
     }
 
     /// Runs several statements atomically and returns a result for each.
@@ -100,11 +90,7 @@ public final class Transaction: Sendable {
     /// - Throws: `QuorumliteError` as for `execute`.
     @discardableResult
     public func executeBatch(_ statements: [Statement]) async throws -> [TransactionResult] {
-        let results = try await run(statements.joinedSQL) { [native] in
-            try await native.executeBatch(
-                statements: statements.map(\.native), cancellation: $0)
-        }
-        return results.map { TransactionResult(native: $0) }
+        try await sqlHandle.executeBatch(statements).map { TransactionResult(native: $0) }
     }
 
     /// Runs `sql` once with each of `rows` as its parameters, atomically. It takes the write lock.
@@ -113,10 +99,7 @@ public final class Transaction: Sendable {
     /// - Throws: `QuorumliteError` as for `execute`.
     @discardableResult
     public func executeMany(_ sql: String, _ rows: [Params]) async throws -> TransactionResult {
-        TransactionResult(
-            native: try await run(sql) { [native] in
-                try await native.executeMany(sql: sql, rows: rows.map(\.native), cancellation: $0)
-            })
+        TransactionResult(native: try await sqlHandle.executeMany(sql, rows))
     }
 
     /// Runs `body` in a savepoint and returns its result. An error or cancellation rolls back to
@@ -147,37 +130,28 @@ public final class Transaction: Sendable {
         if case .failure(let error) = await end(true) { throw QuorumliteError(any: error) }
         return result
     }
-
-    fileprivate func commit() async throws {
-        _ = try await tracer.run("COMMIT") {
-            try await detachable { [native] in try await native.commit() }
-        }
-    }
-
-    private func run<T: Sendable>(
-        _ sql: @autoclosure () -> String,
-        _ call: @escaping @Sendable (Cancellation) async throws -> T?
-    ) async throws -> T {
-        try await tracer.run(sql()) { try await cancellable(call) }
-    }
 }
 
 /// The result of a write in a transaction. In an optimistic one, **each property that you read**
 /// must be the same at commit, or the transaction conflicts. Concurrent inserts into one table
 /// therefore do not conflict unless they read their rowids.
 public struct TransactionResult: Sendable {
-    let native: NativeTransactionResult
+    let native: Written
 
     /// Rows that the statement itself inserted, updated or deleted.
-    public var rowsAffected: Int { Int(clamping: native.rowsAffected()) }
+    public var rowsAffected: Int {
+        Int(clamping: native.provisional?.rowsAffected() ?? native.result.rowsAffected)
+    }
     /// The rowid that the statement last inserted, or 0. Using `last_insert_rowid()` in SQL instead
     /// causes no conflict.
-    public var lastInsertRowid: Int64 { native.lastInsertRowid() }
+    public var lastInsertRowid: Int64 {
+        native.provisional?.lastInsertRowid() ?? native.result.lastInsertRowid
+    }
     /// The ID of the statement's transaction in the outbox, once the option `offlineWrites` has
     /// committed it there. The cluster has not confirmed it then.
-    public var outboxId: UInt64? { native.outboxId() }
+    public var outboxId: UInt64? { native.provisional?.outboxId() ?? native.result.outboxId }
     /// The rows of a RETURNING clause.
-    public var rows: Rows { Rows(native.rows()) }
+    public var rows: Rows { Rows(native.result.rows) }
 }
 
 /// Runs `body` in a transaction and commits, retrying conflicts as `attempts` allows.
@@ -197,7 +171,7 @@ func runTransaction<T: Sendable>(
         do {
             let transaction = Transaction(attempt, hook)
             let result = try await within(transaction, body)
-            try await transaction.commit()
+            try await transaction.sqlHandle.commit()
             return result
         } catch {
             // Runs even after cancellation. A no-op if the commit has ended the transaction.

@@ -44,7 +44,9 @@ extension Database {
     public func watch(_ sql: String, _ params: Params = []) -> Watch {
         let statement = Statement(sql, params)
         let stream = RowStream { [native] in
-            try await native.watch(statement: statement.native, cancellation: $0)
+            try await cancellable(
+                abandoned: { (stream: NativeStream) in stream.end() },
+                { try await native.watch(statement: statement.native, cancellation: $0) })
         }
         return Watch(stream: stream)
     }

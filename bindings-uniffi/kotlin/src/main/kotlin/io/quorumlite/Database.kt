@@ -1,8 +1,6 @@
 package io.quorumlite
 
-import io.quorumlite.ffi.AsyncCall
 import io.quorumlite.ffi.BackupOptions
-import io.quorumlite.ffi.DirectReply
 import io.quorumlite.ffi.NativeNode
 import io.quorumlite.ffi.ReadOptions
 import io.quorumlite.ffi.SessionOptions
@@ -34,7 +32,7 @@ public open class Database internal constructor(internal val native: NativeNode,
     public val node: Node = owner ?: this as Node
 
     internal val tracer = Tracer(node, name)
-    private val direct = Direct(native.directKey(), native)
+    private val sqlHandle = SqlHandle(native.sqlKey(), native, tracer) { open() }
 
     internal fun open(): NativeNode {
         if (node.isClosing) throw closedError()
@@ -68,13 +66,8 @@ public open class Database internal constructor(internal val native: NativeNode,
      * @throws QuorumliteException.Config if the key belongs to another write (`CONFIG_KEY_REUSED`), or if this is
      *   called within a transaction that holds the write lock (`CONFIG_DEADLOCK`).
      */
-    internal override suspend fun execute(s: Statement, options: WriteOptions): ExecuteResult {
-        val statement = statement(s)
-        return tracer.trace({ s.sql }) {
-            openForWrite()
-            direct.await(AsyncCall.Write(statement, options)) { result((it as DirectReply.Written).result) }
-        }
-    }
+    internal override suspend fun execute(s: Statement, options: WriteOptions): ExecuteResult =
+        sqlHandle.execute(s, options, ::executeResult)
 
     /**
      * Runs several statements as one write, all or nothing, with a result for each.
@@ -86,10 +79,8 @@ public open class Database internal constructor(internal val native: NativeNode,
      *
      * @throws QuorumliteException as for [execute]. The message names the statement that failed.
      */
-    internal override suspend fun executeBatch(statements: List<Statement>, options: WriteOptions): List<ExecuteResult> {
-        val checked = statements(statements)
-        return tracer.trace({ sqlOf(checked) }) { write { it.executeBatch(checked, options).map(::result) } }
-    }
+    internal override suspend fun executeBatch(statements: List<Statement>, options: WriteOptions): List<ExecuteResult> =
+        sqlHandle.executeBatch(statements, options, ::executeResult)
 
     /**
      * Runs [sql] once with each of [rows] as its parameters, as one write, all or nothing. The result has the total of
@@ -102,11 +93,8 @@ public open class Database internal constructor(internal val native: NativeNode,
      * @param rows each is a `List` of positional parameters, or a `Map` of named ones.
      * @throws QuorumliteException as for [executeBatch].
      */
-    internal override suspend fun executeMany(sql: String, rows: Iterable<Any>, options: WriteOptions): ExecuteResult {
-        val checkedSql = text(sql, "sql")
-        val checkedRows = parameterRows(rows)
-        return tracer.trace({ sql }) { write { result(it.executeMany(checkedSql, checkedRows, options)) } }
-    }
+    internal override suspend fun executeMany(sql: String, rows: Iterable<Any>, options: WriteOptions): ExecuteResult =
+        sqlHandle.executeMany(sql, rows, options, ::executeResult)
 
     /**
      * Queues a write and returns without waiting for its commit. Queued writes are sent in groups but succeed
@@ -147,14 +135,7 @@ public open class Database internal constructor(internal val native: NativeNode,
      * @throws QuorumliteException.Unavailable if the consistency level or the staleness limit cannot be met.
      * @throws QuorumliteException.Timeout if the deadline passed.
      */
-    internal override suspend fun query(s: Statement, options: ReadOptions): Rows {
-        val statement = statement(s)
-        return tracer.trace({ s.sql }) {
-            open()
-            direct.cooperate()
-            direct.tryQuery(statement, options) ?: direct.await(AsyncCall.Query(statement, options), ::queried)
-        }
-    }
+    internal override suspend fun query(s: Statement, options: ReadOptions): Rows = sqlHandle.query(s, options)
 
     /**
      * Runs a query and returns its first row, or null if there is none. The query runs to its end, so give it a LIMIT
@@ -196,11 +177,7 @@ public open class Database internal constructor(internal val native: NativeNode,
      * @throws QuorumliteException.Busy while collecting, if too many streams are open, or this one was idle for too long.
      * @throws QuorumliteException while collecting, as for [query].
      */
-    internal override fun queryStream(s: Statement, options: ReadOptions): Flow<Row> {
-        // Convert now: the caller may change its list or map before collecting.
-        val statement = statement(s)
-        return rowFlow { tracer.trace({ s.sql }) { openHandle { open().queryStream(statement, options, it) } } }
-    }
+    internal override fun queryStream(s: Statement, options: ReadOptions): Flow<Row> = sqlHandle.queryStream(s, options)
 
     /**
      * A live query: emits its result at once, and again whenever a write on any node has changed it. A slow

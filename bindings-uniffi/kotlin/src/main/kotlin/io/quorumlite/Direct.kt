@@ -1,19 +1,19 @@
 package io.quorumlite
 
-import io.quorumlite.ffi.AsyncCall
 import io.quorumlite.ffi.DirectReply
 import io.quorumlite.ffi.DirectRequest
 import io.quorumlite.ffi.FfiConverterTypeDirectReply
 import io.quorumlite.ffi.FfiConverterTypeDirectRequest
 import io.quorumlite.ffi.FfiConverterTypeNativeError
-import io.quorumlite.ffi.ReadOptions
 import io.quorumlite.ffi.SessionCounter
+import io.quorumlite.ffi.SqlCall
+import io.quorumlite.ffi.SqlReply
 import java.nio.ByteBuffer
 import java.util.concurrent.ConcurrentHashMap
-import java.util.concurrent.atomic.AtomicLong
 import kotlin.concurrent.thread
 import kotlin.coroutines.ContinuationInterceptor
 import kotlin.coroutines.coroutineContext
+import kotlin.coroutines.resumeWithException
 import kotlinx.coroutines.CancellableContinuation
 import kotlinx.coroutines.CoroutineDispatcher
 import kotlinx.coroutines.ensureActive
@@ -43,40 +43,51 @@ internal class Direct(private val key: ULong, @Suppress("unused") private val ow
 
     fun count(counter: SessionCounter): Long = (call(DirectRequest.Count(counter)) as DirectReply.Counted).count
 
-    /** Runs a brief local read on this thread, or returns `null`. Call [cooperate] first. */
-    fun tryQuery(statement: io.quorumlite.ffi.Statement, options: ReadOptions): Rows? =
-        (call(DirectRequest.TryQuery(statement, options)) as? DirectReply.Queried)?.let { rows(it.rows) }
-
-    /** A loop of calls that never suspend must still notice cancellation and share its thread. */
+    /** A loop of calls that never suspend must still share its thread. */
     suspend fun cooperate() {
-        if (++calls % CALLS_PER_YIELD == 0) yield() else coroutineContext.ensureActive()
+        if (++calls % CALLS_PER_YIELD == 0) yield()
     }
 
-    /** Awaits a call. If the caller is cancelled, a write or commit continues and any other call stops. */
-    suspend fun <T> await(call: AsyncCall, convert: (DirectReply) -> T): T =
+    /**
+     * Runs a call, and suspends only if it has to wait. If the caller is cancelled, a database's write or a commit
+     * continues, and any other call stops.
+     */
+    suspend fun <T> await(call: SqlCall, convert: (SqlReply) -> T): T {
+        coroutineContext.ensureActive()
+        collector
+        val started = call(DirectRequest.Start(call))
+        if (started is DirectReply.Finished) return convert(started.reply)
+        val id = (started as DirectReply.Pending).id
         try {
-            collector
-            suspendCancellableCoroutine { if (it.isActive) start(call, Waiter(it, convert)) }
+            return suspendCancellableCoroutine { continuation ->
+                val waiter = Waiter(continuation, convert)
+                val early = meet(id.toLong(), waiter) as Answer?
+                if (early != null) {
+                    waiter.resume(early.bytes)
+                } else {
+                    continuation.invokeOnCancellation { global.call(DirectRequest.Cancel(id)) }
+                }
+            }
         } catch (e: QuorumliteException) {
             throw withCallerStack(e)
         }
-
-    private fun start(call: AsyncCall, waiter: Waiter<*>) {
-        val id = nextId.incrementAndGet()
-        waiters[id] = waiter
-        val reply = runCatching { call(DirectRequest.Start(id.toULong(), call)) }
-        if (reply.getOrNull() != DirectReply.Pending) {
-            waiters.remove(id)
-            waiter.resume(reply)
-        } else if (call is AsyncCall.Query || call is AsyncCall.Execute) {
-            waiter.continuation.invokeOnCancellation { call(DirectRequest.Cancel(id.toULong())) }
-        }
     }
 
+    private class Answer(val bytes: Result<ByteBuffer>)
+
     /** An inner class, so that a pending call keeps [owner] reachable. */
-    private inner class Waiter<T>(val continuation: CancellableContinuation<T>, val convert: (DirectReply) -> T) {
-        fun resume(reply: Result<DirectReply>) {
-            if (!continuation.isCancelled) continuation.resumeWith(reply.mapCatching(convert))
+    private inner class Waiter<T>(val continuation: CancellableContinuation<T>, val convert: (SqlReply) -> T) {
+        fun resume(answer: Result<ByteBuffer>) {
+            val reply = answer.mapCatching { (decode(it) as DirectReply.Finished).reply }
+            val stream = (reply.getOrNull() as? SqlReply.Opened)?.stream
+            if (continuation.isCancelled) {
+                stream?.destroy()
+                return
+            }
+            reply.mapCatching(convert).fold(
+                { value -> continuation.resume(value) { _, _, _ -> stream?.destroy() } },
+                { error -> continuation.resumeWithException(error) },
+            )
         }
 
         /** The collector must run neither application code nor long conversions. */
@@ -85,9 +96,9 @@ internal class Direct(private val key: ULong, @Suppress("unused") private val ow
             val dispatcher = context[ContinuationInterceptor] as? CoroutineDispatcher
             val size = answer.getOrNull()?.limit() ?: 0
             if (size <= SMALL_REPLY_BYTES && dispatcher?.isDispatchNeeded(context) == true) {
-                resume(answer.mapCatching(::decode))
+                resume(answer)
             } else {
-                inBackground { resume(answer.mapCatching(::decode)) }
+                inBackground { resume(answer) }
             }
         }
     }
@@ -99,8 +110,11 @@ internal class Direct(private val key: ULong, @Suppress("unused") private val ow
         /** For requests that address no object. */
         val global = Direct(0uL, null)
 
-        private val nextId = AtomicLong()
-        private val waiters = ConcurrentHashMap<Long, Waiter<*>>()
+        /** For each pending call, its waiter or its answer, whichever came first. */
+        private val arrivals = ConcurrentHashMap<Long, Any>()
+
+        /** Returns the other party of the call [id] if that came first, and otherwise leaves [party] for it. */
+        private fun meet(id: Long, party: Any): Any? = arrivals.putIfAbsent(id, party)?.also { arrivals.remove(id) }
 
         /** Receives the replies of all pending calls. */
         private val collector by lazy {
@@ -109,7 +123,7 @@ internal class Direct(private val key: ULong, @Suppress("unused") private val ow
                     try {
                         val id = (global.call(DirectRequest.NextCompleted) as DirectReply.Counted).count
                         val answer = runCatching { global.send(DirectRequest.TakeCompleted) }
-                        waiters.remove(id)?.deliver(answer)
+                        (meet(id, Answer(answer)) as Direct.Waiter<*>?)?.deliver(answer)
                     } catch (e: Throwable) {
                         Thread.currentThread().let { it.uncaughtExceptionHandler?.uncaughtException(it, e) }
                     }
@@ -123,14 +137,3 @@ internal class Direct(private val key: ULong, @Suppress("unused") private val ow
         }
     }
 }
-
-internal val DEFAULT_READ = ReadOptions()
-
-internal fun queried(reply: DirectReply): Rows = rows((reply as DirectReply.Queried).rows)
-
-internal fun executed(reply: DirectReply): TransactionResult =
-    if (reply is DirectReply.Settled) {
-        TransactionResult(rows(reply.rows), reply.rowsAffected.toLong(), reply.lastInsertRowid, reply.outboxId?.toLong())
-    } else {
-        TransactionResult((reply as DirectReply.Provisional).result)
-    }

@@ -1,6 +1,5 @@
 package io.quorumlite
 
-import io.quorumlite.ffi.AsyncCall
 import io.quorumlite.ffi.NativeSession
 import io.quorumlite.ffi.SessionCounter
 import java.util.concurrent.atomic.AtomicBoolean
@@ -14,9 +13,10 @@ import java.util.concurrent.atomic.AtomicBoolean
  *
  * Statements run one at a time. Cancelling one, or calling [close], rolls back the open transaction.
  */
-public class Session internal constructor(private val native: NativeSession, private val tracer: Tracer) : AutoCloseable {
+public class Session internal constructor(private val native: NativeSession, tracer: Tracer) : AutoCloseable {
     private val closed = AtomicBoolean()
-    private val direct = Direct(native.directKey(), native)
+    private val sqlHandle = SqlHandle(native.sqlKey(), native, tracer) { open() }
+    private val direct = sqlHandle.direct
 
     private fun open(): NativeSession {
         if (closed.get()) throw closedError("the session is closed: open another one")
@@ -44,28 +44,15 @@ public class Session internal constructor(private val native: NativeSession, pri
     public suspend fun execute(sql: String, params: Map<String, Any?>): TransactionResult =
         execute(Statement(sql, params))
 
-    internal suspend fun execute(s: Statement): TransactionResult {
-        val statement = statement(s)
-        return tracer.trace({ s.sql }) {
-            open()
-            direct.cooperate()
-            val rows = direct.tryQuery(statement, DEFAULT_READ)
-            if (rows == null) direct.await(AsyncCall.Execute(statement), ::executed) else TransactionResult(rows, 0, 0)
-        }
-    }
+    internal suspend fun execute(s: Statement): TransactionResult = sqlHandle.execute(s, DEFAULT_WRITE, ::transactionResult)
 
     /**
      * Runs several statements atomically and returns a result for each.
      *
      * @throws QuorumliteException as for [execute].
      */
-    public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> {
-        val checked = statements(statements)
-        return tracer.trace({ sqlOf(checked) }) {
-            val native = open()
-            cancellable { native.executeBatch(checked, it)?.map(::TransactionResult) }
-        }
-    }
+    public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> =
+        sqlHandle.executeBatch(statements, DEFAULT_WRITE, ::transactionResult)
 
     /**
      * Returns a statement's parameters and columns without running it.

@@ -1,6 +1,5 @@
 package io.quorumlite
 
-import io.quorumlite.ffi.AsyncCall
 import io.quorumlite.ffi.NativeAttempts
 import io.quorumlite.ffi.NativeTransaction
 import io.quorumlite.ffi.NativeTransactionResult
@@ -16,7 +15,7 @@ import kotlinx.coroutines.withContext
  * Cancelling a statement aborts the transaction.
  */
 public class Transaction internal constructor(private val native: NativeTransaction, private val tracer: Tracer) {
-    internal val direct = Direct(native.directKey(), native)
+    internal val sqlHandle = SqlHandle(native.sqlKey(), native, tracer)
 
     /** The name of its database. */
     public val database: String get() = tracer.database
@@ -41,11 +40,7 @@ public class Transaction internal constructor(private val native: NativeTransact
     public suspend fun query(sql: String, params: Map<String, Any?>): Rows =
         query(Statement(sql, params))
 
-    internal suspend fun query(s: Statement): Rows {
-        val statement = statement(s)
-        direct.cooperate()
-        return tracer.trace({ s.sql }) { direct.await(AsyncCall.Query(statement, DEFAULT_READ), ::queried) }
-    }
+    internal suspend fun query(s: Statement): Rows = sqlHandle.query(s, DEFAULT_READ)
 
     /**
      * Runs a query and returns its first row, or null if there is none.
@@ -93,10 +88,7 @@ public class Transaction internal constructor(private val native: NativeTransact
     public fun queryStream(sql: String, params: Map<String, Any?>): Flow<Row> =
         queryStream(Statement(sql, params))
 
-    internal fun queryStream(s: Statement): Flow<Row> {
-        val statement = statement(s)
-        return rowFlow { tracer.trace({ s.sql }) { openHandle { native.queryStream(statement, it) } } }
-    }
+    internal fun queryStream(s: Statement): Flow<Row> = sqlHandle.queryStream(s, DEFAULT_READ)
 
     /**
      * Runs a write.
@@ -117,21 +109,15 @@ public class Transaction internal constructor(private val native: NativeTransact
     public suspend fun execute(sql: String, params: Map<String, Any?>): TransactionResult =
         execute(Statement(sql, params))
 
-    internal suspend fun execute(s: Statement): TransactionResult {
-        val statement = statement(s)
-        direct.cooperate()
-        return tracer.trace({ s.sql }) { direct.await(AsyncCall.Execute(statement), ::executed) }
-    }
+    internal suspend fun execute(s: Statement): TransactionResult = sqlHandle.execute(s, DEFAULT_WRITE, ::transactionResult)
 
     /**
      * Runs several statements atomically and returns a result for each.
      *
      * @throws QuorumliteException as for [execute].
      */
-    public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> {
-        val checked = statements(statements)
-        return tracer.trace({ sqlOf(checked) }) { cancellable { native.executeBatch(checked, it)?.map(::TransactionResult) } }
-    }
+    public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> =
+        sqlHandle.executeBatch(statements, DEFAULT_WRITE, ::transactionResult)
 
     /**
      * Runs [sql] once with each of [rows] as its parameters, atomically. It takes the write lock. The result has the
@@ -140,11 +126,8 @@ public class Transaction internal constructor(private val native: NativeTransact
      * @param rows each is a `List` of positional parameters, or a `Map` of named ones.
      * @throws QuorumliteException as for [execute].
      */
-    public suspend fun executeMany(sql: String, rows: Iterable<Any>): TransactionResult {
-        val checkedSql = text(sql, "sql")
-        val checkedRows = parameterRows(rows)
-        return tracer.trace({ sql }) { TransactionResult(cancellable { native.executeMany(checkedSql, checkedRows, it) }) }
-    }
+    public suspend fun executeMany(sql: String, rows: Iterable<Any>): TransactionResult =
+        sqlHandle.executeMany(sql, rows, DEFAULT_WRITE, ::transactionResult)
 
     /**
      * Runs [work] in a savepoint and returns its result. An error or cancellation rolls back to the
@@ -178,35 +161,27 @@ public class Transaction internal constructor(private val native: NativeTransact
  * must be the same at commit, or the transaction conflicts. Concurrent inserts into one table
  * therefore do not conflict unless they read their rowids.
  */
-public class TransactionResult private constructor(
-    private val lazyRows: Lazy<Rows>,
-    private val readRowsAffected: () -> Long,
-    private val readRowid: () -> Long,
-    private val readOutboxId: () -> Long?,
+public class TransactionResult internal constructor(
+    private val result: ExecuteResult,
+    private val provisional: NativeTransactionResult?,
 ) {
-    internal constructor(native: NativeTransactionResult) :
-        this(lazy { rows(native.rows()) }, { native.rowsAffected().toLong() }, native::lastInsertRowid, { native.outboxId()?.toLong() })
-
-    internal constructor(rows: Rows, rowsAffected: Long, rowid: Long, outboxId: Long? = null) :
-        this(lazyOf(rows), { rowsAffected }, { rowid }, { outboxId })
-
     /** Rows that the statement itself inserted, updated or deleted. */
-    public val rowsAffected: Long get() = readRowsAffected()
+    public val rowsAffected: Long get() = provisional?.rowsAffected()?.toLong() ?: result.rowsAffected
 
     /**
      * The rowid that the statement last inserted, or 0. Using `last_insert_rowid()` in SQL instead
      * causes no conflict.
      */
-    public val lastInsertRowid: Long get() = readRowid()
+    public val lastInsertRowid: Long get() = provisional?.lastInsertRowid() ?: result.lastInsertRowid
 
     /**
      * The ID of the statement's transaction in the outbox, once [Config.offlineWrites] has committed it there. The
      * cluster has not confirmed it then.
      */
-    public val outboxId: Long? get() = readOutboxId()
+    public val outboxId: Long? get() = provisional?.outboxId()?.toLong() ?: result.outboxId
 
     /** The rows of a RETURNING clause. */
-    public val rows: Rows get() = lazyRows.value
+    public val rows: Rows get() = result.rows
 }
 
 /** Runs [work] in a transaction and commits, retrying conflicts as [attempts] allows. */
@@ -220,7 +195,7 @@ internal suspend fun <T> runTransaction(
         try {
             val transaction = Transaction(attempt, tracer)
             val result = within(attempt) { work(transaction) }
-            tracer.trace({ "COMMIT" }) { transaction.direct.await(AsyncCall.CommitTransaction) {} }
+            transaction.sqlHandle.commit()
             return result
         } catch (e: Throwable) {
             // A no-op if the commit has ended the transaction.

@@ -43,6 +43,14 @@ internal class BlockingTest {
     }
 
     @Test
+    fun `a cursor names the setting that its statement changed`() = connected { c ->
+        assertEquals("busy_timeout", c.execute("/* a */ pragma main.'Busy_Timeout'(5)").changedSetting)
+        for (sql in listOf("PRAGMA busy_timeout", "PRAGMA user_version = 1", "SELECT 'PRAGMA query_only = 1'")) {
+            assertEquals(null, c.execute(sql).changedSetting, sql)
+        }
+    }
+
+    @Test
     fun `getters convert as SQLite does`() = connected { c ->
         val values = listOf(null, Long.MIN_VALUE, 2.75, 100.0, -0.0, 1e300, 0.1 + 0.2, 1e-3, " 12.5e1x", "é\u0000😀", "42".toByteArray())
         for (value in values) {

@@ -30,7 +30,7 @@ import java.util.concurrent.atomic.AtomicBoolean
  * [io.quorumlite.Statement] lists their types.
  */
 public class Connection private constructor(private val native: NativeConnection, private val given: Database?) : AutoCloseable {
-    private val direct = Direct(native.directKey(), native)
+    private val direct = Direct(native.sqlKey(), native)
     private val closed = AtomicBoolean()
 
     /** The database, for use until this connection closes. */

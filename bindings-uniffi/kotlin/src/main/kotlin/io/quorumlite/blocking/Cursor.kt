@@ -29,6 +29,12 @@ public class Cursor internal constructor(private val connection: Connection, fir
     /** Rows that the statement itself inserted, updated or deleted. */
     public val rowsAffected: Long = first.rowsAffected.toLong()
 
+    /**
+     * The name of the PRAGMA, if the statement changed a setting of its connection, such as `foreign_keys`. A pool
+     * repeats such a statement on its other connections.
+     */
+    public val changedSetting: String? = first.setting
+
     /** The number of columns; 0 if the statement returns no result set. */
     public val columnCount: Int get() = row.size
 

@@ -46,13 +46,11 @@ internal class ConnectionPool private constructor(private val anchor: Connection
         connection.close()
     }
 
-    /** If [sql] changed a connection's setting, applies it to all later calls, which cannot choose their connection. */
-    fun shareIfSetting(sql: String) {
-        val name = SETTING.matchAt(sql, 0)?.groupValues?.get(1) ?: return
-        synchronized(this) {
-            pragmas = pragmas + (name.lowercase() to sql)
-            idle.toList().also { idle.clear() }.forEach(::release)
-        }
+    /** Applies [sql], which has changed the setting [name], to all later calls, which cannot choose their connection. */
+    @Synchronized
+    fun share(name: String, sql: String) {
+        pragmas = pragmas + (name to sql)
+        idle.toList().also { idle.clear() }.forEach(::release)
     }
 
     @Synchronized
@@ -61,17 +59,5 @@ internal class ConnectionPool private constructor(private val anchor: Connection
         open.clear()
         idle.clear()
         anchor.close()
-    }
-
-    private companion object {
-        /** The whitespace and comments that may surround a token. */
-        const val GAP = """(?>\s+|--[^\n]*|/\*(?s:.*?)\*/)*+"""
-        val SETTING =
-            Regex(
-                """${GAP}PRAGMA\b$GAP""" +
-                    "(busy_timeout|case_sensitive_like|foreign_keys|legacy_alter_table|query_only|recursive_triggers)" +
-                    "$GAP[=(]",
-                RegexOption.IGNORE_CASE,
-            )
     }
 }

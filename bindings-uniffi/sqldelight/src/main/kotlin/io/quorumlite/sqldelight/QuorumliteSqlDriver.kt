@@ -110,7 +110,8 @@ public class QuorumliteSqlDriver private constructor(
         transactions.get()?.let { return it.connection.execute(sql, params).use(read) }
         val connection = pool.acquire()
         try {
-            return connection.execute(sql, params).use(read).also { pool.shareIfSetting(sql) }
+            val cursor = connection.execute(sql, params)
+            return cursor.use(read).also { cursor.changedSetting?.let { name -> pool.share(name, sql) } }
         } finally {
             pool.release(connection)
         }

@@ -116,7 +116,7 @@ class DriverTest {
         driver.migrate(Schema(1))
         driver.sql("INSERT INTO Child VALUES (7)")
         // The query's connection is in use while the PRAGMA runs on another.
-        driver.executeQuery(null, "SELECT 1", { driver.sql("/* for all */ PRAGMA foreign_keys = ON") }, 0)
+        driver.executeQuery(null, "SELECT 1", { driver.sql("/* for all */ PRAGMA main.[Foreign_Keys] = ON") }, 0)
         assertThrows<QuorumliteException.Constraint> { driver.transaction { driver.sql("INSERT INTO Child VALUES (8)") } }
         assertNull(driver.currentTransaction())
         assertEquals(1L, driver.sql("DELETE FROM Child").value)

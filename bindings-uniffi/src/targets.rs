@@ -1,26 +1,31 @@
-//! The objects that direct calls address. The JVM holds keys that are never reused, instead of
+//! The objects that SQL calls address. Kotlin and Swift hold keys that are never reused, instead of
 //! pointers, so a call that races with a close fails with `Closed`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::RwLock;
-use quorumlite::{Cancel, Error, Node, Result, Session, Transaction};
+use quorumlite::{Error, Result};
+use quorumlite_ffi::SqlHandle;
 
 static TARGETS: RwLock<BTreeMap<u64, Arc<Target>>> = RwLock::new(BTreeMap::new());
 static NEXT_KEY: AtomicU64 = AtomicU64::new(1);
 
-pub(crate) enum Target {
-    Node(Node),
-    Session(Session),
-    Transaction(Transaction),
-    /// With a signal that it is closed.
-    Connection(Session, Cancel),
+pub(crate) struct Target {
+    pub(crate) sql: SqlHandle,
+    /// The handle of a database, which its streams keep open. It owns this target's registration.
+    pub(crate) node: Option<Weak<dyn Send + Sync>>,
+}
+
+impl From<SqlHandle> for Target {
+    fn from(sql: SqlHandle) -> Target {
+        Target { sql, node: None }
+    }
 }
 
 impl Target {
-    pub(super) fn find(key: u64) -> Result<Arc<Target>> {
+    pub(crate) fn find(key: u64) -> Result<Arc<Target>> {
         TARGETS.read().get(&key).cloned().ok_or_else(Error::closed)
     }
 }
