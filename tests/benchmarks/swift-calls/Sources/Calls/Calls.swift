@@ -15,7 +15,12 @@ let rowCount = 10_000
 let scan = "SELECT id, name, score FROM items"
 let point = scan + " WHERE id = ?"
 let update = "UPDATE items SET score = score + 1 WHERE id = ?"
+let insertCount: Int64 = 2000
+let insert = "INSERT INTO added(name, score) VALUES ('item', ?)"
+// Begins each transaction of inserts, so that the table does not grow.
+let clear = "DELETE FROM added"
 let schema = """
+    CREATE TABLE added(id INTEGER PRIMARY KEY, name TEXT, score REAL);
     CREATE TABLE items(id INTEGER PRIMARY KEY, name TEXT, score REAL);
     WITH RECURSIVE c(x) AS (SELECT 0 UNION ALL SELECT x + 1 FROM c LIMIT \(rowCount))
     INSERT INTO items SELECT x, 'item number ' || x, x / 4.0 FROM c;
@@ -57,6 +62,57 @@ func time(rows: Int, _ call: (Int64) async throws -> [Item]) async rethrows -> D
     return rounds.sorted()[3]
 }
 
+func prepare(_ db: OpaquePointer?, _ sql: String) -> OpaquePointer? {
+    var statement: OpaquePointer?
+    precondition(sqlite3_prepare_v2(db, sql, -1, &statement, nil) == 0)
+    return statement
+}
+
+func report(_ label: String, _ theirs: Double, _ ours: Double) {
+    print("| \(label)", String(format: "| %.1f | %.1f | %.2f |", theirs, ours, ours / theirs))
+}
+
+func timeTransactions(_ node: Node, _ db: OpaquePointer?) async throws {
+    let (begin, commit) = (prepare(db, "BEGIN"), prepare(db, "COMMIT"))
+    let (clearing, inserting) = (prepare(db, clear), prepare(db, insert))
+    let reading = prepare(db, point)
+
+    let theirInserts = await time(rows: 0) { id in
+        _ = items(begin)
+        _ = items(clearing)
+        for i in 0..<insertCount {
+            sqlite3_bind_int64(inserting, 1, id + i)
+            _ = items(inserting)
+        }
+        return items(commit)
+    }
+    let ourInserts = try await time(rows: 0) { id in
+        try await node.transaction { tx -> [Item] in
+            try await tx.execute(clear)
+            for i in 0..<insertCount { try await tx.execute(insert, [id + i]) }
+            return []
+        }
+    }
+    report("2,000 inserts in a transaction", theirInserts, ourInserts)
+
+    let theirReads = await time(rows: 3) { id in
+        var all = items(begin)
+        for each in [id, id / 2, id / 3] {
+            sqlite3_bind_int64(reading, 1, each)
+            all += items(reading)
+        }
+        return all + items(commit)
+    }
+    let ourReads = try await time(rows: 3) { id in
+        try await node.transaction(readOnly: true) { tx -> [Item] in
+            var all: [Item] = []
+            for each in [id, id / 2, id / 3] { all += try items(await tx.query(point, [each])) }
+            return all
+        }
+    }
+    report("a read-only transaction of three queries", theirReads, ourReads)
+}
+
 func run(in dir: String) async throws {
     let node = try await open(Config(directory: dir + "/node"))
     try await node.executeScript(schema)
@@ -75,15 +131,14 @@ func run(in dir: String) async throws {
     print("| microseconds | SQLite \(String(cString: sqlite3_libversion())) | Quorumlite | ratio |")
     print("|---|--:|--:|--:|")
     for (label, sql, rows, call) in cases {
-        var statement: OpaquePointer?
-        precondition(sqlite3_prepare_v2(db, sql, -1, &statement, nil) == 0)
+        let statement = prepare(db, sql)
         let theirs = await time(rows: rows) { id in
             if rows <= 1 { sqlite3_bind_int64(statement, 1, id) }
             return items(statement)
         }
-        let ours = try await time(rows: rows, call)
-        print("| \(label)", String(format: "| %.1f | %.1f | %.2f |", theirs, ours, ours / theirs))
+        report(label, theirs, try await time(rows: rows, call))
     }
+    try await timeTransactions(node, db)
     try await node.shutdown()
 }
 

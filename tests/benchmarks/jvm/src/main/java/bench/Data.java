@@ -13,6 +13,11 @@ final class Data {
     static final int ROWS = 10_000;
     static final String POINT = "SELECT id, name, score FROM items WHERE id = ?";
     static final String SCAN = "SELECT id, name, score FROM items";
+    static final String UPDATE = "UPDATE items SET score = score + 1 WHERE id = ?";
+    static final int INSERTS = 2000;
+    static final String INSERT = "INSERT INTO added(name, score) VALUES ('item', ?)";
+    /** Begins each transaction of inserts, so that the table does not grow. */
+    static final String CLEAR = "DELETE FROM added";
 
     private Data() {}
 
@@ -22,6 +27,7 @@ final class Data {
         String url = "jdbc:" + driver + ":" + path + (driver.equals("sqlite") ? "?journal_mode=WAL&synchronous=FULL" : "");
         try (Connection connection = connect(url); Statement statement = connection.createStatement()) {
             statement.execute("CREATE TABLE items(id INTEGER PRIMARY KEY, name TEXT, score REAL)");
+            statement.execute("CREATE TABLE added(id INTEGER PRIMARY KEY, name TEXT, score REAL)");
             statement.execute("WITH RECURSIVE c(x) AS (SELECT 0 UNION ALL SELECT x + 1 FROM c LIMIT " + ROWS + ") "
                     + "INSERT INTO items SELECT x, 'item number ' || x, x / 4.0 FROM c");
         }

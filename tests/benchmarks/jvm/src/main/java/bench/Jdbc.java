@@ -29,7 +29,7 @@ public class Jdbc {
     }
 
     private Connection connection;
-    private PreparedStatement point, scan, update;
+    private PreparedStatement point, scan, update, clear, insert;
     private long id = Thread.currentThread().getId();
 
     @Setup
@@ -37,7 +37,9 @@ public class Jdbc {
         connection = Data.connect(database.url);
         point = connection.prepareStatement(Data.POINT);
         scan = connection.prepareStatement(Data.SCAN);
-        update = connection.prepareStatement("UPDATE items SET score = score + 1 WHERE id = ?");
+        update = connection.prepareStatement(Data.UPDATE);
+        clear = connection.prepareStatement(Data.CLEAR);
+        insert = connection.prepareStatement(Data.INSERT);
     }
 
     @TearDown
@@ -54,6 +56,32 @@ public class Jdbc {
     @Benchmark
     public double scan() throws SQLException {
         return read(scan, Data.ROWS);
+    }
+
+    @Benchmark
+    public double readTransaction() throws SQLException {
+        connection.setAutoCommit(false);
+        double sum = pointRead() + pointRead() + pointRead();
+        connection.commit();
+        return sum;
+    }
+
+    @Benchmark
+    public void inserts() throws SQLException {
+        connection.setAutoCommit(false);
+        clear.executeUpdate();
+        id = Data.nextId(id);
+        for (int i = 0; i < Data.INSERTS; i++) {
+            insert.setLong(1, id + i);
+            insert.executeUpdate();
+        }
+        connection.commit();
+    }
+
+    @Benchmark
+    public int write() throws SQLException {
+        update.setLong(1, id = Data.nextId(id));
+        return update.executeUpdate();
     }
 
     @Benchmark

@@ -12,6 +12,8 @@ import org.openjdk.jmh.runner.options.TimeValue;
 
 /** Runs the benchmarks and compares them with their targets. An argument below 1 shortens the run by that factor. */
 public final class Main {
+    private static final double NO_TARGET = Double.NaN;
+
     /** Microseconds for each operation: the inverse of the throughput of all threads. */
     private static final Map<String, Double> times = new HashMap<>();
 
@@ -31,6 +33,14 @@ public final class Main {
         compare("point read, `suspend`", "Suspend", "pointRead", 3);
         compare("10,000 rows, JDBC", "Jdbc", "scan", 1.5);
         compare("10,000 rows, `suspend`", "Suspend", "scan", 0.8);
+        compare("2,000 inserts in a transaction, JDBC", "Jdbc", "inserts", NO_TARGET);
+        compare("2,000 inserts in a transaction, `suspend`", "Suspend", "inserts", NO_TARGET);
+        compare("a read-only transaction of three queries, JDBC", "Jdbc", "readTransaction", NO_TARGET);
+        compare("a read-only transaction of three queries, `suspend`", "Suspend", "readTransaction", NO_TARGET);
+        compare("a single write, JDBC", "Jdbc", "write", NO_TARGET);
+        // At most 15 % slower than the row above.
+        double driver = times.get("bench.Jdbc.writequorumlite") / times.get("bench.Jdbc.writesqlite");
+        compare("a single write, `suspend`", "Suspend", "write", 1.15 * driver);
         compare("a commit among 16 threads", "Jdbc", "commit", 1);
         Path status = Path.of("/proc/self/status");
         if (Files.exists(status)) memory(status, (int) (10_000_000 * scale));
@@ -39,8 +49,8 @@ public final class Main {
     private static void compare(String label, String api, String method, double target) {
         double theirs = times.get("bench.Jdbc." + method + "sqlite");
         double ours = times.get("bench." + api + "." + method + "quorumlite");
-        String verdict = ours / theirs <= target ? "met" : "MISSED";
-        System.out.printf("| %s | %,.1f | %,.1f | %.2f | %s, %s |%n", label, theirs, ours, ours / theirs, target, verdict);
+        String verdict = Double.isNaN(target) ? "" : "%.2f, %s".formatted(target, ours / theirs <= target ? "met" : "MISSED");
+        System.out.printf("| %s | %,.1f | %,.1f | %.2f | %s |%n", label, theirs, ours, ours / theirs, verdict);
     }
 
     /** The heap has a fixed size and is touched at startup, so any growth is native. */

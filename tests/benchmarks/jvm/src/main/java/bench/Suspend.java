@@ -8,12 +8,15 @@ import org.openjdk.jmh.annotations.Setup;
 import org.openjdk.jmh.annotations.State;
 import org.openjdk.jmh.annotations.TearDown;
 
-/** The reads of {@link Jdbc} through Kotlin's API. JMH generates code only for Java sources. */
+/** The calls of {@link Jdbc} through Kotlin's API. JMH generates code only for Java sources. */
 @State(Scope.Thread)
 public class Suspend {
     static final int READS = 1000;
+    static final int TRANSACTIONS = 100;
+    static final int WRITES = 10;
 
     private Node node;
+    private long id;
 
     @Setup
     public void open() throws Exception {
@@ -34,5 +37,22 @@ public class Suspend {
     @Benchmark
     public double scan() {
         return CoroutinesKt.scan(node);
+    }
+
+    @Benchmark
+    @OperationsPerInvocation(TRANSACTIONS)
+    public double readTransaction() {
+        return CoroutinesKt.readTransactions(node, TRANSACTIONS);
+    }
+
+    @Benchmark
+    public void inserts() {
+        CoroutinesKt.inserts(node, id = Data.nextId(id));
+    }
+
+    @Benchmark
+    @OperationsPerInvocation(WRITES)
+    public long write() {
+        return CoroutinesKt.writes(node, WRITES);
     }
 }
