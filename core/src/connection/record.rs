@@ -118,8 +118,8 @@ impl Record {
             }
             Err(error) => return Err(error.clone()),
         };
-        let result =
-            outcome.map(|outcome| TransactionResult::new(outcome, is_local || access.is_read_only));
+        let is_settled = is_local || access.is_read_only;
+        let result = outcome.map(|outcome| TransactionResult::recorded(outcome, is_settled));
         // A failed write counts too. Under FAIL it keeps its earlier rows, and SQLite has no
         // counter that includes those of its triggers.
         if access.writes_main() && !is_local {

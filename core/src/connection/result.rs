@@ -31,14 +31,24 @@ pub(super) struct Counts {
     /// A commit neither validates nor updates it.
     indirect: u64,
     outbox_id: OnceLock<Option<u64>>,
+    /// The statement belongs to an optimistic transaction, whose commit sets `outbox_id`.
+    is_recorded: bool,
 }
 
 impl TransactionResult {
     pub(crate) fn new(outcome: Outcome, is_settled: bool) -> TransactionResult {
+        TransactionResult::with(outcome, is_settled, false)
+    }
+
+    pub(super) fn recorded(outcome: Outcome, is_settled: bool) -> TransactionResult {
+        TransactionResult::with(outcome, is_settled, true)
+    }
+
+    fn with(outcome: Outcome, is_settled: bool, is_recorded: bool) -> TransactionResult {
         let provisional = (outcome.rows_affected, outcome.last_insert_rowid);
         let indirect = outcome.indirect_changes;
         let settled = if is_settled { provisional.into() } else { OnceLock::new() };
-        let counts = Counts { provisional, settled, indirect, ..Counts::default() };
+        let counts = Counts { provisional, settled, indirect, is_recorded, ..Counts::default() };
         TransactionResult { rows: outcome.rows, counts: counts.into() }
     }
 
@@ -49,6 +59,12 @@ impl TransactionResult {
     /// A copy that shares the counters.
     pub(super) fn without_rows(&self) -> TransactionResult {
         TransactionResult { rows: Rows::default(), counts: self.counts.clone() }
+    }
+
+    /// Whether no commit can change the counters or the outbox ID, so that a binding may copy them.
+    #[doc(hidden)]
+    pub fn is_final(&self) -> bool {
+        !self.counts.is_recorded || self.counts.outbox_id.get().is_some()
     }
 
     /// `rows_affected`, which stays free to change.
