@@ -41,7 +41,7 @@ pub fn load(
     let node = node.node.clone();
     let path = absolute(path.into());
     let options = LoadOptions { key, ..LoadOptions::default() };
-    Call::abandoned(cancel, async move { node.load(path, options).await.map(Into::into) })
+    Call::abandoned(cancel, async move { node.load(path, options).await.map(Into::into) }).spawned()
 }
 
 /// A backup in progress.
@@ -56,7 +56,7 @@ impl NativeBackup {
     #[napi]
     pub fn next(&self, cancel: Cancel<'_>) -> Call<ts::NativeBackupStep> {
         let backup = self.backup.clone();
-        Call::abandoned(cancel, async move { backup.next().await.map(step) })
+        Call::abandoned(cancel, async move { backup.next().await.map(step) }).spawned()
     }
 
     /// Aborts the backup if it is still running.
@@ -91,7 +91,7 @@ impl NativeUpload {
     pub fn write(&self, chunk: &[u8], cancel: Cancel<'_>) -> Call {
         let upload = self.upload.clone();
         let chunk = chunk.to_vec();
-        Call::abandoned(cancel, async move { upload.write(chunk).await })
+        Call::abandoned(cancel, async move { upload.write(chunk).await }).spawned()
     }
 
     /// Loads the uploaded file.
@@ -100,6 +100,7 @@ impl NativeUpload {
         let upload = self.upload.clone();
         let options = LoadOptions { key, ..LoadOptions::default() };
         Call::abandoned(cancel, async move { upload.finish(options).await.map(Into::into) })
+            .spawned()
     }
 
     /// Discards the uploaded data.

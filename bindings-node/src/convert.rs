@@ -11,7 +11,7 @@ use quorumlite::{Params, Statement, Value};
 const MAX_SAFE_INTEGER: f64 = 9_007_199_254_740_991.0;
 
 /// One parameter.
-struct Parameter(Value);
+pub struct Parameter(Value);
 
 fn unexpected(what: &str) -> Error {
     Error::new(Status::InvalidArg, format!("unexpected {what}"))
@@ -77,13 +77,21 @@ impl FromNapiValue for Sql {
         let sql: String = parts.get(0)?.ok_or_else(missing)?;
         let names: Option<Vec<String>> = parts.get(1)?.ok_or_else(missing)?;
         let values: Vec<Parameter> = parts.get(2)?.ok_or_else(missing)?;
-        let values = values.into_iter().map(|value| value.0);
-        let params = match names {
-            None => Params::Positional(values.collect()),
-            Some(names) => Params::Named(names.into_iter().zip(values).collect()),
-        };
-        Ok(Sql(Statement::new(sql, params)))
+        Ok(Sql(statement(sql, names, values)))
     }
+}
+
+pub(crate) fn statement(
+    sql: String,
+    names: Option<Vec<String>>,
+    values: Vec<Parameter>,
+) -> Statement {
+    let values = values.into_iter().map(|value| value.0);
+    let params = match names {
+        None => Params::Positional(values.collect()),
+        Some(names) => Params::Named(names.into_iter().zip(values).collect()),
+    };
+    Statement::new(sql, params)
 }
 
 impl TypeName for Sql {

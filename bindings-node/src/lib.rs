@@ -3,7 +3,9 @@
 
 #![cfg_attr(test, allow(dead_code, reason = "napi exports nothing from a test build"))]
 
+mod array;
 mod backup;
+mod budget;
 mod config;
 mod convert;
 mod databases;
@@ -21,10 +23,13 @@ mod operation;
 mod outbox;
 mod outcome;
 mod queue;
+mod results;
 mod rows;
 mod runtime;
 mod session;
+mod statements;
 mod stream;
+mod testing;
 mod tool;
 mod transaction;
 mod ts;

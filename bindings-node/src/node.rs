@@ -2,21 +2,19 @@
 
 use napi::bindgen_prelude::JavaScriptClassExt;
 use napi_derive::napi;
-use quorumlite::{Config, Node, Result};
+use quorumlite::{Config, Node};
+use quorumlite_ffi::SqlHandle;
 
 use crate::config::{seconds, voter_policy};
-use crate::convert::{Sql, parameter_rows, statements};
+use crate::convert::Sql;
 use crate::events::NativeEvents;
-use crate::generated::{
-    ReadOptions, ScriptSummary, SessionOptions, Status, TransactionOptions, WriteOptions,
-};
-use crate::operation::{Call, Cancel, block};
+use crate::generated::{ScriptSummary, SessionOptions, Status, TransactionOptions, WriteOptions};
+use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
 use crate::queue::NativeQueuedWrite;
-use crate::rows::{executed, rows};
 use crate::runtime::{Handle, register, runtime, unregister};
 use crate::session::NativeSession;
-use crate::stream::NativeStream;
+use crate::statements::NativeStatements;
 use crate::transaction::{NativeAttempts, NativeTransaction};
 use crate::ts;
 
@@ -35,10 +33,6 @@ pub struct VoterArguments {
     pub timeout: Option<f64>,
 }
 
-fn read_options(options: Option<ReadOptions>) -> Result<quorumlite::ReadOptions> {
-    options.map_or_else(|| Ok(Default::default()), TryInto::try_into)
-}
-
 #[napi]
 pub fn open(options: OpenOptions, cancel: Cancel<'_>) -> Call<ts::NativeNode> {
     let config = Config::try_from(options.config);
@@ -46,6 +40,7 @@ pub fn open(options: OpenOptions, cancel: Cancel<'_>) -> Call<ts::NativeNode> {
     Call::abandoned(cancel, async move {
         Ok(NativeNode::lazy(Handle::Owned(Node::open(config?).await?), bigint))
     })
+    .spawned()
 }
 
 /// The native side of a node, or of one of its databases. A node that is dropped without `close`
@@ -81,52 +76,9 @@ impl Drop for NativeNode {
 
 #[napi]
 impl NativeNode {
-    /// See `Node.execute` in `ts/node.ts`; likewise for the methods below.
     #[napi]
-    pub fn execute(
-        &self,
-        sql: Sql,
-        options: WriteOptions,
-        cancel: Cancel<'_>,
-    ) -> Call<ts::NativeResult> {
-        let node = self.node.clone();
-        let bigint = self.bigint;
-        Call::detached(cancel, async move {
-            Ok(executed(node.execute_with(sql.0, options.try_into()?).await?, bigint))
-        })
-    }
-
-    #[napi]
-    pub fn execute_batch(
-        &self,
-        batch: Vec<Sql>,
-        options: WriteOptions,
-        cancel: Cancel<'_>,
-    ) -> Call<Vec<ts::NativeResult>> {
-        let node = self.node.clone();
-        let bigint = self.bigint;
-        Call::detached(cancel, async move {
-            let results = node.execute_batch_with(statements(batch), options.try_into()?).await?;
-            Ok(Vec::from_iter(results.into_iter().map(|result| executed(result, bigint))))
-        })
-    }
-
-    /// The `sql` of each of `rows` is ignored.
-    #[napi]
-    pub fn execute_many(
-        &self,
-        sql: String,
-        rows: Vec<Sql>,
-        options: WriteOptions,
-        cancel: Cancel<'_>,
-    ) -> Call<ts::NativeResult> {
-        let node = self.node.clone();
-        let bigint = self.bigint;
-        Call::detached(cancel, async move {
-            let result =
-                node.execute_many_with(sql, parameter_rows(rows), options.try_into()?).await?;
-            Ok(executed(result, bigint))
-        })
+    pub fn statements(&self) -> NativeStatements {
+        NativeStatements::new(SqlHandle::Database(self.node.clone().into()), self.bigint)
     }
 
     /// The name of the database.
@@ -164,54 +116,6 @@ impl NativeNode {
         )
     }
 
-    /// With `inline`, a read that needs no waiting runs on this thread.
-    #[napi]
-    pub fn query(
-        &self,
-        sql: Sql,
-        o: Option<ReadOptions>,
-        inline: bool,
-        cancel: Cancel<'_>,
-    ) -> Call<ts::NativeRows> {
-        let options = read_options(o);
-        let bigint = self.bigint;
-        let read = || self.node.try_query_inline(&sql.0, options.as_ref().ok()?).ok()?;
-        if inline && let Some(ended) = Call::try_now(|| Some(rows(read()?, bigint))) {
-            return ended;
-        }
-        let node = self.node.clone();
-        Call::abandoned(
-            cancel,
-            async move { Ok(rows(node.query_with(sql.0, options?).await?, bigint)) },
-        )
-    }
-
-    #[napi]
-    pub fn query_sync(&self, sql: Sql, options: Option<ReadOptions>) -> Call<ts::NativeRows> {
-        Call::now(|| {
-            let options = read_options(options)?;
-            let now = self.node.try_query_blocking(&sql.0, &options).transpose();
-            Ok(rows(
-                now.unwrap_or_else(|| block(self.node.query_with(sql.0, options)))?,
-                self.bigint,
-            ))
-        })
-    }
-
-    #[napi]
-    pub fn query_stream(
-        &self,
-        sql: Sql,
-        options: Option<ReadOptions>,
-        cancel: Cancel<'_>,
-    ) -> Call<NativeStream> {
-        let node = self.node.clone();
-        let bigint = self.bigint;
-        Call::abandoned(cancel, async move {
-            Ok(NativeStream::new(node.query_stream(sql.0, read_options(options)?).await?, bigint))
-        })
-    }
-
     #[napi]
     pub fn attempts(&self, options: TransactionOptions) -> Call<NativeAttempts> {
         let bigint = self.bigint;
@@ -246,6 +150,7 @@ impl NativeNode {
         Call::detached(cancel, async move {
             node.execute_script(script, o.try_into()?).await.map(ScriptSummary::from)
         })
+        .spawned()
     }
 
     #[napi]
@@ -259,6 +164,7 @@ impl NativeNode {
         Call::detached(cancel, async move {
             node.execute_script_file(path, o.try_into()?).await.map(ScriptSummary::from)
         })
+        .spawned()
     }
 
     #[napi]

@@ -1,16 +1,23 @@
 //! [`Call`]: runs one call on the core and returns its outcome to the event loop.
+//!
+//! A call is polled once on the loop's thread. Quick queries, and short statements that hold the
+//! write lock, complete there. Only a call that has to wait moves to the runtime and gets a promise.
 
+use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use napi::bindgen_prelude::{ClassInstance, ToNapiValue};
 use napi::{Env, JsValue, sys};
 use napi_derive::napi;
 use quorumlite::Result;
+use quorumlite_ffi::block_on;
 use tokio::sync::Notify;
 
+use crate::budget;
 use crate::outcome::{Lazy, outcome, panicked};
 use crate::runtime::runtime;
 
@@ -42,15 +49,13 @@ pub(crate) type Cancel<'a> = Option<ClassInstance<'a, Cancellation>>;
 pub trait Reply: ToNapiValue + Send + 'static {}
 impl<T: ToNapiValue + Send + 'static> Reply for T {}
 
+type Work = Pin<Box<dyn Future<Output = Lazy> + Send>>;
+
 /// JavaScript receives an [`outcome`], or a promise of one. The work starts when this is returned.
 /// `T` is the type of its value, for `ts/generated/native.ts`.
 pub enum Call<T = ()> {
     Ended(Lazy, PhantomData<T>),
-    Pending {
-        work: Pin<Box<dyn Future<Output = Lazy> + Send>>,
-        cancelled: Option<Arc<Notify>>,
-        is_abandoned: bool,
-    },
+    Pending { work: Work, cancelled: Option<Arc<Notify>>, is_abandoned: bool, may_poll: bool },
 }
 
 impl<T: Reply> Call<T> {
@@ -58,12 +63,6 @@ impl<T: Reply> Call<T> {
     pub(crate) fn now(work: impl FnOnce() -> Result<T>) -> Self {
         let ended = catch_unwind(AssertUnwindSafe(work)).map_or_else(|_| panicked(), outcome);
         Call::Ended(ended, PhantomData)
-    }
-
-    /// Runs `work` on this thread. Returns `None` if it has no result, for whatever reason.
-    pub(crate) fn try_now(work: impl FnOnce() -> Option<T>) -> Option<Self> {
-        let value = catch_unwind(AssertUnwindSafe(work)).ok()??;
-        Some(Call::Ended(outcome(Ok(value)), PhantomData))
     }
 
     /// If the call is cancelled, `work` continues in the background, as a write must.
@@ -87,50 +86,91 @@ impl<T: Reply> Call<T> {
         Call::detached(None, async move { Ok(work.await) })
     }
 
-    fn pending(
+    pub(crate) fn pending(
         cancel: Cancel<'_>,
         is_abandoned: bool,
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Self {
-        let work = Box::pin(async move { outcome(work.await) });
-        Call::Pending { work, cancelled: cancel.map(|cancel| cancel.notify.clone()), is_abandoned }
+        Call::Pending {
+            work: Box::pin(async move { outcome(work.await) }),
+            cancelled: cancel.map(|cancel| cancel.notify.clone()),
+            is_abandoned,
+            // A write runs no SQL in its first poll, but takes its place before later calls.
+            may_poll: !is_abandoned || !budget::is_spent(),
+        }
+    }
+
+    /// For work whose first poll may touch the disk, or take long.
+    pub(crate) fn spawned(mut self) -> Self {
+        if let Call::Pending { may_poll, .. } = &mut self {
+            *may_poll = false;
+        }
+        self
     }
 }
 
 impl<T> ToNapiValue for Call<T> {
     unsafe fn to_napi_value(raw: sys::napi_env, call: Self) -> napi::Result<sys::napi_value> {
         let env = Env::from_raw(raw);
-        let (work, cancelled, is_abandoned) = match call {
-            Call::Ended(ended, _) => return Ok(ended.build(&env)?.raw()),
-            Call::Pending { work, cancelled, is_abandoned } => (work, cancelled, is_abandoned),
+        let (mut work, cancelled, is_abandoned, may_poll) = match call {
+            Call::Ended(ended, _) => return ended.build(&env),
+            Call::Pending { work, cancelled, is_abandoned, may_poll } => {
+                (work, cancelled, is_abandoned, may_poll)
+            }
         };
         let runtime = match runtime() {
             Ok(runtime) => runtime,
-            Err(error) => return Ok(outcome::<()>(Err(error)).build(&env)?.raw()),
+            Err(error) => return outcome::<()>(Err(error)).build(&env),
+        };
+        let _context = runtime.enter();
+        // A task that takes the work over polls it again, and so registers its own waker.
+        let first_poll = || poll(&mut work, &mut Context::from_waker(Waker::noop()));
+        let polled = if may_poll { budget::charge(first_poll) } else { Poll::Pending };
+        let polled = match polled {
+            Poll::Ready(ended) if !budget::is_spent() => return ended.build(&env),
+            polled => polled,
         };
         let (deferred, promise) = env.create_deferred()?;
-        runtime.spawn(async move {
-            // A separate task survives cancellation and contains panics.
-            let mut task = tokio::spawn(work);
-            let ended = tokio::select! {
-                ended = &mut task => ended.unwrap_or_else(|_| panicked()),
-                Some(()) = notified(cancelled) => {
-                    if is_abandoned {
-                        task.abort();
-                    }
-                    Lazy::object(|_| Ok(()))
-                }
-            };
-            // The resolver runs on the event loop's thread, unless that has ended.
-            deferred.resolve(move |_: Env| Ok(ended));
-        });
+        // The resolver runs from the event loop, unless that has ended.
+        let resolve = move |ended: Lazy| {
+            deferred.resolve(move |_: Env| {
+                budget::renew();
+                Ok(ended)
+            });
+        };
+        match polled {
+            // This gives the event loop its turn without a switch of threads.
+            Poll::Ready(ended) => resolve(ended),
+            Poll::Pending => {
+                runtime.spawn(async move { resolve(finish(work, cancelled, is_abandoned).await) });
+            }
+        }
         Ok(promise.raw())
     }
 }
 
-/// Blocks on `work`. The core never needs the event loop, so this cannot deadlock.
+/// A panic ends only its call.
+fn poll(work: &mut Work, context: &mut Context<'_>) -> Poll<Lazy> {
+    catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context)))
+        .unwrap_or_else(|_| Poll::Ready(panicked()))
+}
+
+async fn finish(mut work: Work, cancelled: Option<Arc<Notify>>, is_abandoned: bool) -> Lazy {
+    tokio::select! {
+        biased;
+        ended = poll_fn(|context| poll(&mut work, context)) => return ended,
+        Some(()) = notified(cancelled) => {}
+    }
+    if !is_abandoned {
+        tokio::spawn(work);
+    }
+    Lazy::value(())
+}
+
+/// Runs `work` on this thread. The core never needs the event loop, so this cannot deadlock.
 pub(crate) fn block<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    runtime()?.block_on(work)
+    let _context = runtime()?.enter();
+    block_on(work, None).expect("a call that cannot be stopped has a result")
 }
 
 /// Returns `None` at once if the call cannot be cancelled.

@@ -1,21 +1,27 @@
-//! The results of calls, as `ts/outcome.ts` unpacks them: `{ value }`, `{ failure }`, or `{}` after
-//! a cancellation. Native promises never reject, because a napi rejection cannot carry our error
-//! codes.
+//! The results of calls, as `ts/outcome.ts` unpacks them: the value, `{ failedWith }`, or undefined
+//! after a cancellation. Native promises never reject, because a napi rejection cannot carry our
+//! error codes.
 
 use napi::bindgen_prelude::{Object, ToNapiValue};
 use napi::{Env, JsValue, Result, sys};
 use quorumlite::{Error, ErrorCode};
 
-type Build = dyn for<'e> FnOnce(&'e Env) -> Result<Object<'e>> + Send;
+use crate::array::FlatArray;
 
-/// An object that is built once it has reached the event loop's thread.
+type Build = dyn FnOnce(&Env) -> Result<sys::napi_value> + Send;
+
+/// A value that is built once it has reached the event loop's thread.
 pub struct Lazy(Box<Build>);
 
 impl Lazy {
     pub(crate) fn new(
         build: impl for<'e> FnOnce(&'e Env) -> Result<Object<'e>> + Send + 'static,
     ) -> Lazy {
-        Lazy(Box::new(build))
+        Lazy(Box::new(move |env| Ok(build(env)?.raw())))
+    }
+
+    pub(crate) fn value(value: impl ToNapiValue + Send + 'static) -> Lazy {
+        Lazy(Box::new(move |env| Ok(value.into_unknown(env)?.raw())))
     }
 
     /// A plain object, whose properties `fill` sets.
@@ -28,22 +34,34 @@ impl Lazy {
         })
     }
 
-    pub(crate) fn build(self, env: &Env) -> Result<Object<'_>> {
+    /// An array, whose elements `fill` appends.
+    pub(crate) fn array(
+        fill: impl FnOnce(&mut FlatArray<'_>) -> Result<()> + Send + 'static,
+    ) -> Lazy {
+        Lazy(Box::new(move |env| {
+            let mut array = FlatArray::new(env);
+            fill(&mut array)?;
+            array.finish()
+        }))
+    }
+
+    pub(crate) fn build(self, env: &Env) -> Result<sys::napi_value> {
         self.0(env)
     }
 }
 
 impl ToNapiValue for Lazy {
     unsafe fn to_napi_value(env: sys::napi_env, lazy: Lazy) -> Result<sys::napi_value> {
-        Ok(lazy.build(&Env::from_raw(env))?.raw())
+        lazy.build(&Env::from_raw(env))
     }
 }
 
 pub(crate) fn outcome<T: ToNapiValue + Send + 'static>(result: quorumlite::Result<T>) -> Lazy {
-    Lazy::object(move |o| match result {
-        Ok(value) => o.set("value", value),
-        Err(error) => o.set("failure", failure(error)),
-    })
+    result.map_or_else(|error| failed(failure(error)), Lazy::value)
+}
+
+fn failed(failure: Lazy) -> Lazy {
+    Lazy::object(|o| o.set("failedWith", failure))
 }
 
 /// A `Failure` of `ts/errors.ts`.
@@ -72,5 +90,5 @@ pub(crate) fn panicked() -> Lazy {
         o.set("leader", None::<String>)?;
         o.set("sqliteCode", None::<i32>)
     });
-    Lazy::object(|o| o.set("failure", failure))
+    failed(failure)
 }

@@ -4,7 +4,7 @@ use napi_derive::napi;
 use quorumlite::QueuedWrite;
 
 use crate::operation::{Call, Cancel};
-use crate::rows::executed;
+use crate::results::executed;
 use crate::ts;
 
 /// A queued write. It runs even if this object is dropped.
@@ -21,6 +21,6 @@ impl NativeQueuedWrite {
     pub fn wait(&self, cancel: Cancel<'_>) -> Call<ts::NativeResult> {
         let write = self.write.clone();
         let bigint = self.bigint;
-        Call::abandoned(cancel, async move { Ok(executed(write.wait().await?, bigint)) })
+        Call::abandoned(cancel, async move { Ok(executed(write.wait().await?.into(), bigint)) })
     }
 }

@@ -1,18 +1,17 @@
 //! Converts rows to JavaScript. Large results go in chunks, so the event loop can run in between.
 
 use std::cell::RefCell;
-use std::{ptr, vec};
+use std::vec;
 
-use napi::bindgen_prelude::{ToNapiValue, Unknown};
-use napi::{Env, JsValue, Result, check_status, sys};
+use napi::Result;
 use napi_derive::napi;
-use quorumlite::{ExecuteResult, Rows, Value};
+use quorumlite::{Rows, Value};
 
+use crate::array::FlatArray;
 use crate::outcome::Lazy;
-use crate::value::{Integer, JsSqlValue, values};
+use crate::ts;
+use crate::value::JsSqlValue;
 
-/// The number of rows per handle scope.
-const ROWS_PER_SCOPE: usize = 64;
 /// The number of values per chunk: about a millisecond of work.
 const CHUNK_VALUES: usize = 8192;
 /// This many bytes of TEXT or BLOB cost as much as one value.
@@ -35,28 +34,33 @@ fn chunk(rows: &[Vec<Value>]) -> usize {
 
 /// A `NativeRows` of `ts/native-types.ts`.
 pub(crate) fn rows(rows: Rows, bigint: bool) -> Lazy {
-    Lazy::object(move |o| {
-        o.set("columns", rows.columns().to_vec())?;
-        o.set("declaredTypes", Vec::from_iter(rows.declared_types()))?;
-        if chunk(rows.values()) == rows.len() {
-            return o
-                .set("rows", Vec::from_iter(rows.values().iter().map(|row| values(row, bigint))));
-        }
-        o.set("rows", Vec::<()>::new())?;
-        o.set("chunks", NativeChunks { rest: rows.into_values().into_iter().into(), bigint })
-    })
+    Lazy::array(move |array| push_rows(array, rows, bigint))
 }
 
-/// A `NativeResult` of `ts/native-types.ts`.
-pub(crate) fn executed(result: ExecuteResult, bigint: bool) -> Lazy {
-    Lazy::object(move |o| {
-        o.set("rowsAffected", result.rows_affected as f64)?;
-        o.set("lastInsertRowid", Integer(result.last_insert_rowid, bigint))?;
-        o.set("index", result.index as f64)?;
-        o.set("confirmed", result.is_confirmed())?;
-        o.set("outboxId", result.outbox_id.map(|id| id as f64))?;
-        o.set("rows", rows(result.rows, bigint))
-    })
+/// Appends the elements of a `NativeRows`.
+pub(crate) fn push_rows(array: &mut FlatArray<'_>, rows: Rows, bigint: bool) -> Result<()> {
+    array.push(header(&rows))?;
+    if chunk(rows.values()) < rows.len() {
+        return array.push(NativeChunks { rest: rows.into_values().into_iter().into(), bigint });
+    }
+    array.push(())?;
+    push_values(array, rows.values(), bigint)
+}
+
+/// Each column's name and declared type, each followed by a NUL, which neither can contain.
+fn header(rows: &Rows) -> Option<String> {
+    if rows.columns().is_empty() {
+        return None;
+    }
+    let mut header = String::with_capacity(128);
+    for (name, declared) in rows.columns().iter().zip(rows.declared_types()) {
+        header.extend([name.as_str(), "\0", declared.unwrap_or_default(), "\0"]);
+    }
+    Some(header)
+}
+
+fn push_values(array: &mut FlatArray<'_>, rows: &[Vec<Value>], bigint: bool) -> Result<()> {
+    rows.iter().flatten().try_for_each(|value| array.push(JsSqlValue(value, bigint)))
 }
 
 /// The rows of a large result that were not taken yet.
@@ -68,47 +72,16 @@ pub struct NativeChunks {
 
 #[napi]
 impl NativeChunks {
-    /// Calls `add` on `into` with the values of each row of the next chunk; returns whether there
-    /// are more.
+    /// The values of the next rows; none at the end.
     #[napi]
-    pub fn take(&self, env: &Env, add: Unknown<'_>, into: Unknown<'_>) -> Result<bool> {
+    pub fn take(&self) -> ts::NativeValues {
         let mut rest = self.rest.take();
         let count = chunk(rest.as_slice());
         let next: Vec<_> = rest.by_ref().take(count).collect();
-        let mut arguments = Vec::new();
-        for some in next.chunks(ROWS_PER_SCOPE) {
-            let add = |row: &Vec<_>| call(env, &add, &into, row, self.bigint, &mut arguments);
-            env.run_in_scope(|| some.iter().try_for_each(add))?;
-        }
-        let more = rest.len() > 0;
-        if more {
+        if rest.len() > 0 {
             self.rest.replace(rest);
         }
-        Ok(more)
+        let bigint = self.bigint;
+        Lazy::array(move |array| push_values(array, &next, bigint))
     }
-}
-
-/// One call makes an array faster than one for each element.
-fn call(
-    env: &Env,
-    function: &Unknown<'_>,
-    this: &Unknown<'_>,
-    row: &[Value],
-    bigint: bool,
-    arguments: &mut Vec<sys::napi_value>,
-) -> Result<()> {
-    arguments.clear();
-    for value in row {
-        // SAFETY: `env` is the current environment.
-        arguments.push(unsafe { JsSqlValue::to_napi_value(env.raw(), JsSqlValue(value, bigint))? });
-    }
-    let count = arguments.len();
-    let first = arguments.as_ptr();
-    let mut result = ptr::null_mut();
-    // SAFETY: all are live values of this environment, and `first` points to `count` of them.
-    // Calling a non-function returns an error.
-    let status = unsafe {
-        sys::napi_call_function(env.raw(), this.raw(), function.raw(), count, first, &mut result)
-    };
-    check_status!(status)
 }

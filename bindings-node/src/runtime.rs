@@ -65,6 +65,9 @@ type EnvId = usize;
 /// # Errors
 /// Where its threads cannot be started.
 pub(crate) fn runtime() -> quorumlite::Result<&'static Runtime> {
+    if let Some(runtime) = RUNTIME.get() {
+        return Ok(runtime);
+    }
     let _guard = STARTING.lock();
     if let Some(runtime) = RUNTIME.get() {
         return Ok(runtime);

@@ -5,12 +5,14 @@ use std::time::Duration;
 use napi::bindgen_prelude::Object;
 use napi_derive::napi;
 use quorumlite::{Session, StatementInfo};
+use quorumlite_ffi::SqlHandle;
 
-use crate::convert::{Sql, statements};
+use crate::convert::{Parameter, statement};
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
+use crate::results::executed;
+use crate::statements::NativeStatements;
 use crate::stream::NativeStream;
-use crate::transaction::NativeTransactionResult;
 use crate::ts;
 use crate::value::Integer;
 
@@ -33,63 +35,30 @@ impl NativeSession {
 
 #[napi]
 impl NativeSession {
-    /// See `Session.execute` in `ts/session.ts`; likewise for the methods below. Cancelling a
-    /// statement abandons its transaction.
-    ///
-    /// Resolves to `[result, stream]`. If it `streams`, that has the other rows of a large result.
     #[napi]
-    pub fn execute(
-        &self,
-        sql: Sql,
-        inline: bool,
-        streams: bool,
-        cancel: Cancel<'_>,
-    ) -> Call<(NativeTransactionResult, Option<NativeStream>)> {
-        let bigint = self.bigint;
-        let reply = move |(result, rest): (_, Option<_>)| {
-            (
-                NativeTransactionResult { result, bigint },
-                rest.map(|stream| NativeStream::new(stream, bigint)),
-            )
-        };
-        let read = || Some(reply((self.session.try_query_inline(&sql.0).ok()??, None)));
-        if inline && let Some(ended) = Call::try_now(read) {
-            return ended;
-        }
-        let session = self.session.clone();
-        Call::abandoned(cancel, async move {
-            let params = sql.0.params;
-            let sql = sql.0.sql;
-            if streams {
-                session.execute_streaming(sql, params).await.map(reply)
-            } else {
-                Ok(reply((session.execute(sql, params).await?, None)))
-            }
-        })
+    pub fn statements(&self) -> NativeStatements {
+        NativeStatements::new(SqlHandle::Session(self.session.clone()), self.bigint)
     }
 
-    /// Resolves to a stream that computes rows on demand, or to null if the query needs session
-    /// state.
+    /// Runs a statement whose result may have any size.
     #[napi]
-    pub fn query_stream(&self, sql: Sql, cancel: Cancel<'_>) -> Call<Option<NativeStream>> {
-        let session = self.session.clone();
-        let bigint = self.bigint;
-        Call::abandoned(cancel, async move {
-            Ok(session.query_stream(&sql.0).await?.map(|stream| NativeStream::new(stream, bigint)))
-        })
-    }
-
-    #[napi]
-    pub fn execute_batch(
+    pub fn execute_unlimited(
         &self,
-        batch: Vec<Sql>,
+        sql: String,
+        names: Option<Vec<String>>,
+        values: Vec<Parameter>,
         cancel: Cancel<'_>,
-    ) -> Call<Vec<NativeTransactionResult>> {
-        let session = self.session.clone();
-        let bigint = self.bigint;
+    ) -> Call<ts::NativeUnlimited> {
+        let (session, bigint) = (self.session.clone(), self.bigint);
+        let statement = statement(sql, names, values);
         Call::abandoned(cancel, async move {
-            let results = session.execute_batch(statements(batch)).await?;
-            Ok(NativeTransactionResult::all(results, bigint))
+            let (result, rest) = session.execute_streaming(statement.sql, statement.params).await?;
+            let result = executed(result.into(), bigint);
+            let Some(rest) = rest else { return Ok(result) };
+            Ok(Lazy::object(move |o| {
+                o.set("result", result)?;
+                o.set("rest", NativeStream::new(rest, bigint))
+            }))
         })
     }
 
@@ -102,7 +71,8 @@ impl NativeSession {
     #[napi]
     pub fn close(&self) -> Call {
         let session = self.session.clone();
-        Call::finishing(async move { session.close().await })
+        // It closes a SQLite connection, which may have to roll back.
+        Call::finishing(async move { session.close().await }).spawned()
     }
 
     #[napi]

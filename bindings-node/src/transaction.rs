@@ -1,17 +1,14 @@
-//! [`NativeAttempts`], [`NativeTransaction`] and [`NativeTransactionResult`]: the core's transactions for
-//! JavaScript. `ts/transaction.ts` runs the callback.
+//! [`NativeAttempts`] and [`NativeTransaction`]: the core's transactions for JavaScript.
+//! `ts/transaction.ts` runs the callback.
 
 use std::sync::Arc;
 
 use napi_derive::napi;
-use quorumlite::{Attempts, Transaction, TransactionResult};
+use quorumlite::{Attempts, Transaction};
+use quorumlite_ffi::SqlHandle;
 
-use crate::convert::{Sql, parameter_rows, statements};
 use crate::operation::{Call, Cancel};
-use crate::rows::rows;
-use crate::stream::NativeStream;
-use crate::ts;
-use crate::value::Integer;
+use crate::statements::NativeStatements;
 
 /// Tracks the retries of a transaction.
 #[napi]
@@ -45,65 +42,9 @@ pub struct NativeTransaction {
 
 #[napi]
 impl NativeTransaction {
-    /// See `Transaction.query` in `ts/transaction.ts`; likewise for the methods below. Cancelling a
-    /// statement abandons the transaction.
     #[napi]
-    pub fn query(&self, sql: Sql, cancel: Cancel<'_>) -> Call<ts::NativeRows> {
-        let tx = self.tx.clone();
-        let bigint = self.bigint;
-        let Sql(s) = sql;
-        Call::abandoned(cancel, async move { Ok(rows(tx.query(s.sql, s.params).await?, bigint)) })
-    }
-
-    #[napi]
-    pub fn query_stream(&self, sql: Sql, cancel: Cancel<'_>) -> Call<NativeStream> {
-        let tx = self.tx.clone();
-        let bigint = self.bigint;
-        let Sql(s) = sql;
-        Call::abandoned(cancel, async move {
-            Ok(NativeStream::new(tx.query_stream(s.sql, s.params).await?, bigint))
-        })
-    }
-
-    #[napi]
-    pub fn execute(&self, sql: Sql, cancel: Cancel<'_>) -> Call<NativeTransactionResult> {
-        let tx = self.tx.clone();
-        let bigint = self.bigint;
-        let Sql(s) = sql;
-        Call::abandoned(cancel, async move {
-            Ok(NativeTransactionResult { result: tx.execute(s.sql, s.params).await?, bigint })
-        })
-    }
-
-    #[napi]
-    pub fn execute_batch(
-        &self,
-        batch: Vec<Sql>,
-        cancel: Cancel<'_>,
-    ) -> Call<Vec<NativeTransactionResult>> {
-        let tx = self.tx.clone();
-        let bigint = self.bigint;
-        Call::abandoned(cancel, async move {
-            Ok(NativeTransactionResult::all(tx.execute_batch(statements(batch)).await?, bigint))
-        })
-    }
-
-    /// The `sql` of each of `rows` is ignored.
-    #[napi]
-    pub fn execute_many(
-        &self,
-        sql: String,
-        rows: Vec<Sql>,
-        cancel: Cancel<'_>,
-    ) -> Call<NativeTransactionResult> {
-        let tx = self.tx.clone();
-        let bigint = self.bigint;
-        Call::abandoned(cancel, async move {
-            Ok(NativeTransactionResult {
-                result: tx.execute_many(sql, parameter_rows(rows)).await?,
-                bigint,
-            })
-        })
+    pub fn statements(&self) -> NativeStatements {
+        NativeStatements::new(SqlHandle::Transaction(self.tx.clone()), self.bigint)
     }
 
     /// The name of its database.
@@ -141,42 +82,5 @@ impl NativeTransaction {
     pub fn rollback(&self) -> Call {
         let tx = self.tx.clone();
         Call::finishing(async move { tx.rollback().await })
-    }
-}
-
-/// The result of a write in a transaction. Counters read before the commit are verified at commit.
-#[napi]
-pub struct NativeTransactionResult {
-    pub(crate) result: TransactionResult,
-    pub(crate) bigint: bool,
-}
-
-impl NativeTransactionResult {
-    pub(crate) fn all(results: Vec<TransactionResult>, bigint: bool) -> Vec<Self> {
-        results.into_iter().map(|result| Self { result, bigint }).collect()
-    }
-}
-
-#[napi]
-impl NativeTransactionResult {
-    #[napi]
-    pub fn rows_affected(&self) -> f64 {
-        self.result.rows_affected() as f64
-    }
-
-    #[napi]
-    pub fn last_insert_rowid(&self) -> Integer {
-        Integer(self.result.last_insert_rowid(), self.bigint)
-    }
-
-    #[napi]
-    pub fn outbox_id(&self) -> Option<f64> {
-        self.result.outbox_id().map(|id| id as f64)
-    }
-
-    /// Takes the rows. They are not kept, because the garbage collector cannot see their size.
-    #[napi]
-    pub fn rows(&mut self) -> ts::NativeRows {
-        rows(self.result.take_rows(), self.bigint)
     }
 }

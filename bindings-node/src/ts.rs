@@ -1,4 +1,4 @@
-//! Names for the objects that are built property by property. Each is also a TypeScript type, which
+//! Names for the objects and arrays that are built by hand. Each is also a TypeScript type, which
 //! `ts/generated/native.ts` uses where a signature here has that name.
 
 use crate::outcome::Lazy;
@@ -11,4 +11,6 @@ pub(crate) type NativeNode = Lazy;
 pub(crate) type NativeOutboxWrite = Lazy;
 pub(crate) type NativeResult = Lazy;
 pub(crate) type NativeRows = Lazy;
+pub(crate) type NativeUnlimited = Lazy;
+pub(crate) type NativeValues = Lazy;
 pub(crate) type StatementInfo = Lazy;

@@ -179,7 +179,7 @@ function abortOnSuccess(t, object, method) {
   const original = object[method];
   async function callThenAbort(...args) {
     const outcome = await original.apply(this, args);
-    if (!outcome.failure) controller.abort();
+    if (!outcome.failedWith) controller.abort();
     return outcome;
   }
   t.mock.method(object, method, callThenAbort, { times: 1 });
@@ -204,7 +204,7 @@ test("a stream that opens as its call is aborted is closed", async (t) => {
   const node = await standalone(t);
   const many = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c";
   for (let i = 0; i < TOO_MANY_STREAMS; i++) {
-    const signal = abortOnSuccess(t, native.NativeNode.prototype, "queryStream");
+    const signal = abortOnSuccess(t, native.NativeStatements.prototype, "queryStream");
     await assert.rejects(node.queryStream(many, [], { signal }), { name: "AbortError" });
   }
 });

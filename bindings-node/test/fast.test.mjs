@@ -1,4 +1,4 @@
-// Inline reads on the event loop's thread, and rows converted in chunks.
+// Inline statements on the event loop's thread, and rows converted in chunks.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -77,6 +77,72 @@ test("an inline query that becomes slow moves to another thread", async (t) => {
   const endless = node.query(SQL, [1], { signal: stop.signal });
   stop.abort();
   await assert.rejects(endless, { name: "AbortError" });
+});
+
+test("short writes under the write lock run inline, and let timers run", async (t) => {
+  const node = await standalone(t);
+  await node.execute("CREATE TABLE t(a)");
+  const session = node.session();
+  let count = 0;
+  const work = async (handle) => {
+    const write = () => handle.execute("INSERT INTO t VALUES (?)", [++count]);
+    await untilInline(write);
+    let hasRung = false;
+    setTimeout(() => (hasRung = true), 5);
+    while (!hasRung) await write();
+    const expected = { rowsAffected: 1, lastInsertRowid: count + 1, outboxId: null, rows: [] };
+    assert.deepEqual(await write(), expected);
+  };
+  await node.transaction(work);
+  await session.execute("BEGIN IMMEDIATE");
+  await work(session);
+  await session.execute("COMMIT");
+  assert.equal(await node.queryValue("SELECT count(*) FROM t WHERE a = rowid"), count);
+});
+
+test("inline statements never overtake those that were not awaited", async (t) => {
+  const node = await standalone(t);
+  await node.execute("CREATE TABLE t(a)");
+  // A loop in its program sends a write to another thread.
+  const SLOW = `INSERT INTO t ${numbers(100)} SELECT max(i) * 0 + ? FROM n`;
+  const QUICK = "INSERT INTO t VALUES (?)";
+  let count = 0;
+  const burst = (handle) =>
+    Array.from({ length: 300 }, (_, i) => handle.execute(i % 7 === 3 ? SLOW : QUICK, [++count]));
+  await node.transaction(async (tx) => {
+    await untilInline(() => tx.execute(QUICK, [++count]));
+    await Promise.all(burst(tx));
+    burst(tx);
+  });
+  const session = node.session();
+  await Promise.all([session.execute("BEGIN"), ...burst(session), session.execute("COMMIT")]);
+  assert.equal(await node.queryValue("SELECT count(*) FROM t WHERE a = rowid"), count);
+});
+
+test("results with the same columns share nothing", async (t) => {
+  const node = await standalone(t);
+  const SQL = 'SELECT 1 AS b, 2 AS "", 3 AS a';
+  const first = await node.query(SQL);
+  first.columns.sort();
+  first.declaredTypes.fill("changed");
+  const second = await node.query(SQL);
+  assert.deepEqual(
+    [second.columns, second.declaredTypes],
+    [
+      ["b", "", "a"],
+      [null, null, null],
+    ],
+  );
+  assert.deepEqual(second, [{ b: 1, "": 2, a: 3 }]);
+});
+
+test("queryOne and queryValue take the first row of a result of any size", async (t) => {
+  const node = await standalone(t);
+  for (const count of [0, 1, 20_000]) {
+    const SQL = `${numbers(count)} SELECT i, -i AS j FROM n`;
+    assert.deepEqual(await node.queryOne(SQL), count === 0 ? null : { i: 1, j: -1 });
+    assert.equal(await node.queryValue(SQL), count === 0 ? null : 1);
+  }
 });
 
 test("the event loop runs while a large result is converted", async (t) => {

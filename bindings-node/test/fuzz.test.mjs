@@ -201,21 +201,24 @@ test(`random arguments (QUORUMLITE_FUZZ_SEED=${SEED})`, async (t) => {
 
 test("random arguments never crash the native addon", async (t) => {
   const { native } = await import(join(import.meta.dirname, "..", "dist", "native.js"));
-  const opened = await native.open({ config: { dir: join(directory(t), "n"), timeout: 2 } });
-  const node = opened.value;
-  const methods = Object.getOwnPropertyNames(Object.getPrototypeOf(node)).filter(
-    (name) => !["constructor", "close"].includes(name),
-  );
-  assert.ok(methods.includes("execute") && methods.includes("query"));
+  const node = await native.open({ config: { dir: join(directory(t), "n"), timeout: 2 } });
+  const statements = node.statements();
+  const methodsOf = (object) =>
+    Object.getOwnPropertyNames(Object.getPrototypeOf(object))
+      .filter((name) => !["constructor", "close"].includes(name))
+      .map((name) => [object, name]);
+  const methods = [node, statements].flatMap(methodsOf);
+  const names = methods.map(([, name]) => name);
+  assert.ok(names.includes("execute") && names.includes("query"));
   // These take the node as their first argument.
   const verbs = ["contentHash", "flush", "members", "promote", "resetClock", "waitForLeader"];
   const some = () => Array.from({ length: below(7) }, () => any());
   for (let i = 0; i < ROUNDS; i++) {
     try {
-      const name = pick(methods);
+      const [object, name] = pick(methods);
       // Add a deadline if the call accepts one.
-      const self = random() < 0.9 ? node : any();
-      await Reflect.apply(node[name], self, some());
+      const self = random() < 0.9 ? object : any();
+      await Reflect.apply(object[name], self, some());
       if (random() < 0.25) await native[pick(verbs)](self, ...some());
       if (random() < 0.1) new native.Cancellation(...some()).cancel(...some());
       if (random() < 0.1) Reflect.construct(node.constructor, some());
@@ -223,6 +226,6 @@ test("random arguments never crash the native addon", async (t) => {
       assert.ok(e instanceof Error, String(e));
     }
   }
-  assert.deepEqual((await node.query(["SELECT 1 AS a", null, []], {}, false)).value.rows, [[1]]);
+  assert.deepEqual(await statements.query("SELECT 1 AS a", null, []), ["a\0\0", undefined, 1]);
   await node.close();
 });

@@ -7,7 +7,7 @@ import { types } from "node:util";
 import { fileURLToPath } from "node:url";
 import { datesOption, storedDate } from "./dates.js";
 import { OPTIONS } from "./generated/options.js";
-import type { NativeSql, OpenOptions } from "./native.js";
+import type { NativeSql, OpenOptions, Parameter } from "./native.js";
 import type { Dates } from "./types.js";
 
 /** The longest accepted duration: a day, as in the core. */
@@ -65,7 +65,12 @@ export function text(v: unknown, location: string): string {
   return v;
 }
 
-function value(v: unknown, dates: Dates | undefined, location: string): NativeSql[2][number] {
+/** Whether `value` would return `v`. Naming the location costs more than this check. */
+function isUsual(v: unknown): v is Parameter {
+  return typeof v === "number" || v === null || (typeof v === "string" && v.isWellFormed());
+}
+
+function value(v: unknown, dates: Dates | undefined, location: string): Parameter {
   switch (typeof v) {
     case "number":
     case "boolean":
@@ -99,13 +104,14 @@ function value(v: unknown, dates: Dates | undefined, location: string): NativeSq
 function bound(given: unknown, v: unknown, dates: Dates | undefined, place = ""): NativeSql {
   const sql = text(given, place ? `${place}: sql` : "sql");
   const location = place && `${place}, `;
-  if (v === undefined || v === null) return [sql, null, []];
+  if (v === undefined || v === null) return [sql, undefined, []];
   if (Array.isArray(v)) {
-    const values: NativeSql[2] = [];
+    const values: Parameter[] = [];
     for (let i = 0; i < v.length; i++) {
-      values.push(value(v[i], dates, `${location}parameter ${i + 1}`));
+      const each: unknown = v[i];
+      values.push(isUsual(each) ? each : value(each, dates, `${location}parameter ${i + 1}`));
     }
-    return [sql, null, values];
+    return [sql, undefined, values];
   }
   const isPlain =
     typeof v === "object" &&
@@ -124,10 +130,10 @@ function bound(given: unknown, v: unknown, dates: Dates | undefined, place = "")
     );
   }
   const names: string[] = [];
-  const values: NativeSql[2] = [];
+  const values: Parameter[] = [];
   for (const [name, member] of Object.entries(v as object)) {
     names.push(text(name, `${location}the name of a parameter`));
-    values.push(value(member, dates, `${location}parameter '${name}'`));
+    values.push(isUsual(member) ? member : value(member, dates, `${location}parameter '${name}'`));
   }
   return [sql, names, values];
 }
@@ -325,7 +331,7 @@ export function signal(v: unknown): AbortSignal | undefined {
 
 /** The signal of a call that has no other option. */
 export function signalOption(v: unknown, call: string): AbortSignal | undefined {
-  return signal(options(v, call, ["signal"]).signal);
+  return v === undefined ? undefined : signal(options(v, call, ["signal"]).signal);
 }
 
 /** The options of `load`. */

@@ -8,7 +8,6 @@ import { checkWrite } from "./enclosing.js";
 import { registerNames } from "./errors.js";
 import { type Feed, createFeed, openFeed } from "./feed.js";
 import { DatabaseVerbs } from "./generated/database-verbs.js";
-import { maybeInline } from "./inline.js";
 import {
   type MigrateOptions,
   type MigrationReport,
@@ -20,11 +19,11 @@ import type { Node } from "./node.js";
 import { type Outbox, outboxOf } from "./outbox.js";
 import { call, unwrap } from "./outcome.js";
 import { type QueuedWrite, toQueuedWrite } from "./queue.js";
-import { firstValue, toResult, toRows, toRowsSync } from "./rows.js";
+import { firstRow, firstValue, toResult, toRows } from "./rows.js";
 import { type Session, toSession } from "./session.js";
+import { Statements } from "./statements.js";
 import { type RowStream, toStream } from "./stream.js";
 import type { SubscriptionOptions } from "./subscription.js";
-import { type Traced, traced, tracedSync } from "./tracing.js";
 import { type Transaction, runTransaction } from "./transaction.js";
 import type {
   BackupOptions,
@@ -48,6 +47,10 @@ import type {
 } from "./types.js";
 import { type Watch, openWatch } from "./watch.js";
 
+function queryOptions(options: unknown) {
+  return options === undefined ? undefined : check.queryOptions(options, "query");
+}
+
 /**
  * One of a node's SQLite databases, from `node.database`. A `Node` is also its own database `main`.
  * It is cheap to get one for each request, and it needs no `close`.
@@ -60,6 +63,7 @@ import { type Watch, openWatch } from "./watch.js";
 export class Database extends DatabaseVerbs {
   readonly #context: Context;
   readonly #native: NativeNode;
+  readonly #sql: Statements;
   /** Garbage collection of the handle from `open` would close the node. */
   readonly #node: Node | undefined;
 
@@ -72,6 +76,9 @@ export class Database extends DatabaseVerbs {
     super(token, context);
     this.#context = context;
     this.#native = context.native;
+    this.#sql = new Statements(context.native.statements(), context, {
+      admit: () => checkWrite(context.native),
+    });
     this.#node = node;
   }
 
@@ -83,14 +90,6 @@ export class Database extends DatabaseVerbs {
   /** The node that has this database. */
   get node(): Node {
     return this.#node ?? (this as Database as Node);
-  }
-
-  /** Runs a write that needs the write lock. */
-  #write<T>(sql: Traced, run: () => Promise<T>): Promise<T> {
-    return traced(this.#context, sql, () => {
-      checkWrite(this.#native);
-      return run();
-    });
   }
 
   /**
@@ -118,13 +117,8 @@ export class Database extends DatabaseVerbs {
     params?: Bindable<P> | null,
     options?: WriteOptions,
   ): Promise<ExecuteResult<R>> {
-    const statement = check.statement(sql, params, this.#context.dates);
-    const o = check.writeOptions(options, "execute");
-    return toResult<R>(
-      await this.#write(statement[0], () =>
-        call(o.signal, (cancel) => this.#native.execute(statement, o.native, cancel)),
-      ),
-    );
+    const o = options === undefined ? undefined : check.writeOptions(options, "execute");
+    return this.#sql.execute(sql, params, o, toResult<R>);
   }
 
   /**
@@ -143,12 +137,11 @@ export class Database extends DatabaseVerbs {
     statements: Iterable<Statement> & object,
     options?: WriteOptions,
   ): Promise<ExecuteResult[]> {
-    const batch = check.statements(statements, this.#context.dates);
-    const o = check.writeOptions(options, "executeBatch");
-    const results = await this.#write(batch, () =>
-      call(o.signal, (cancel) => this.#native.executeBatch(batch, o.native, cancel)),
+    return this.#sql.executeBatch(
+      statements,
+      check.writeOptions(options, "executeBatch"),
+      toResult<Row>,
     );
-    return Promise.all(results.map((r) => toResult<Row>(r)));
   }
 
   /**
@@ -166,13 +159,11 @@ export class Database extends DatabaseVerbs {
     rows: Iterable<Bindable<P>> & object,
     options?: WriteOptions,
   ): Promise<ExecuteResult> {
-    const text = check.text(sql, "sql");
-    const all = check.parameterRows(rows, this.#context.dates);
-    const o = check.writeOptions(options, "executeMany");
-    return toResult<Row>(
-      await this.#write(text, () =>
-        call(o.signal, (cancel) => this.#native.executeMany(text, all, o.native, cancel)),
-      ),
+    return this.#sql.executeMany(
+      sql,
+      rows,
+      check.writeOptions(options, "executeMany"),
+      toResult<Row>,
     );
   }
 
@@ -233,16 +224,7 @@ export class Database extends DatabaseVerbs {
     params?: Bindable<P> | null,
     options?: QueryOptions,
   ): Promise<Rows<R>> {
-    const statement = check.statement(sql, params, this.#context.dates);
-    const o = options === undefined ? undefined : check.queryOptions(options, "query");
-    const rows = await traced(this.#context, statement[0], () =>
-      call(o?.signal, (cancel) =>
-        maybeInline((may) =>
-          this.#native.query(statement, o?.native, may && !this.node.closed, cancel),
-        ),
-      ),
-    );
-    return toRows<R>(rows);
+    return this.#sql.query(sql, params, queryOptions(options), toRows<R>);
   }
 
   /**
@@ -260,7 +242,7 @@ export class Database extends DatabaseVerbs {
     params?: Bindable<P> | null,
     options?: QueryOptions,
   ): Promise<R | null> {
-    return (await this.query<R, P>(sql, params, options))[0] ?? null;
+    return this.#sql.query(sql, params, queryOptions(options), firstRow<R>);
   }
 
   /**
@@ -277,7 +259,7 @@ export class Database extends DatabaseVerbs {
     params?: Bindable<P> | null,
     options?: QueryOptions,
   ): Promise<V | null> {
-    return firstValue<V>(await this.query<Row, P>(sql, params, options));
+    return this.#sql.query(sql, params, queryOptions(options), firstValue<V>);
   }
 
   /**
@@ -291,10 +273,8 @@ export class Database extends DatabaseVerbs {
     params?: Bindable<P> | null,
     options?: Omit<QueryOptions, "signal">,
   ): Rows<R> {
-    const statement = check.statement(sql, params, this.#context.dates);
     const o = options === undefined ? undefined : check.querySyncOptions(options, "querySync");
-    const read = () => unwrap(this.#native.querySync(statement, o?.native));
-    return toRowsSync<R>(tracedSync(this.#context, statement[0], read));
+    return this.#sql.querySync(sql, params, o);
   }
 
   /**
@@ -316,16 +296,8 @@ export class Database extends DatabaseVerbs {
     params?: Bindable<P> | null,
     options?: StreamOptions,
   ): Promise<RowStream<R>> {
-    const statement = check.statement(sql, params, this.#context.dates);
-    const { native: given, signal } = check.streamOptions(options, "queryStream");
-    const opened = await traced(this.#context, statement[0], () =>
-      call(
-        signal,
-        (cancel) => this.#native.queryStream(statement, given, cancel),
-        (late) => late.close(),
-      ),
-    );
-    return toStream<R>(opened, signal);
+    const o = check.streamOptions(options, "queryStream");
+    return toStream<R>(await this.#sql.queryStream(sql, params, o), o.signal);
   }
 
   /**
@@ -425,9 +397,10 @@ export class Database extends DatabaseVerbs {
   async executeScript(script: string, options?: CallOptions): Promise<ScriptSummary> {
     const text = check.text(script, "script");
     const { timeout, signal } = check.callOptions(options, "executeScript");
-    return this.#write(text, () =>
-      call(signal, (cancel) => this.#native.executeScript(text, { timeout }, cancel)),
-    );
+    return this.#sql.run(text, () => {
+      checkWrite(this.#native);
+      return call(signal, (cancel) => this.#native.executeScript(text, { timeout }, cancel));
+    });
   }
 
   /**

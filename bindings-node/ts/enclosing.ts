@@ -33,7 +33,8 @@ async function run<T>(check: Check, work: () => T): Promise<Awaited<T>> {
 
 /** Throws `CONFIG_DEADLOCK` if an enclosing transaction has the write lock of `database`. */
 export function checkWrite(database: NativeNode): void {
-  for (const { check } of enclosing.getStore() ?? []) check?.(database);
+  const all = enclosing.getStore();
+  if (all !== undefined) for (const { check } of all) check?.(database);
 }
 
 /** The same for a statement of a `session` of `database`, unless that needs no lock. */

@@ -1,46 +1,62 @@
-/** The objects that the native addon builds or reads property by property: see `src/ts.rs`. */
+/** The objects and arrays that the native addon builds or reads by hand: see `src/ts.rs`. */
 
 import type { Change, Commit } from "./changes.js";
 import type { Failure } from "./errors.js";
-import type { NativeChunks, NativeTransaction } from "./generated/native.js";
+import type {
+  NativeChunks,
+  NativeCounters,
+  NativeStream,
+  NativeTransaction,
+} from "./generated/native.js";
 import type { MigrationReport } from "./migration.js";
 import type { OutboxWrite } from "./outbox.js";
 import type { BackupProgress, BackupSummary, Event, MigrationProgress, Value } from "./types.js";
 
 export type Callback<Argument, Result> = (argument: Argument) => Result;
 
-/** The result of a native call; empty if it was cancelled. */
-export interface Outcome<T> {
-  value?: T;
-  failure?: Failure;
+/** The outcome of a call that has failed. No value has this property. */
+export interface Failed {
+  failedWith: Failure;
 }
+
+/** The result of a native call; undefined if it was cancelled. */
+export type Outcome<T> = T | Failed;
 
 /** An outcome that may have to be waited for. */
 export type Pending<T> = Outcome<T> | Promise<Outcome<T>>;
 
-/** A checked statement. `names` is null if the values bind by position. */
-export type NativeSql = [
-  sql: string,
-  names: string[] | null,
-  values: (null | boolean | number | bigint | string | Uint8Array | Float64Array)[],
+export type Parameter = null | boolean | number | bigint | string | Uint8Array | Float64Array;
+
+/** A checked statement. `names` is undefined if the values bind by position. */
+export type NativeSql = [sql: string, names: string[] | undefined, values: Parameter[]];
+
+/** The values of several rows, one row after another. */
+export type NativeValues = Value[];
+
+/**
+ * `header` has each column's name and declared type, each followed by a NUL. It is null without
+ * columns. A large result has `chunks` instead of values.
+ */
+export type NativeRows = [
+  header: string | null,
+  chunks: NativeChunks | undefined,
+  ...values: NativeValues,
 ];
 
-export interface NativeRows {
-  columns: string[];
-  declaredTypes: (string | null)[];
-  rows: Value[][];
-  /** Set for a large result. `take` appends the next chunk and returns whether more remain. */
-  chunks?: NativeChunks;
-}
+/**
+ * Only the write of a database has an `index`. Counters that a commit may still change are all in
+ * the first element.
+ */
+export type NativeResult = [
+  rowsAffected: number | NativeCounters,
+  lastInsertRowid: number | bigint,
+  outboxId: number | null,
+  index: number | undefined,
+  ...rows: NativeRows,
+];
 
-export interface NativeResult {
-  rowsAffected: number;
-  lastInsertRowid: number | bigint;
-  index: number;
-  confirmed: boolean;
-  outboxId: number | null;
-  rows: NativeRows;
-}
+/** The rows of a large result are in `rest`. */
+export type NativeUnlimited = NativeResult | { result: NativeResult; rest: NativeStream };
 
 export interface NativeChange extends Omit<Change, "before" | "after"> {
   /** Absent if the previous change of the commit has the same columns. */

@@ -6,7 +6,7 @@ import { type NativeNode, libraryPath, native } from "./native.js";
 import { contextOf } from "./context.js";
 import { Database } from "./database.js";
 import { startDefaultLogging } from "./logging.js";
-import { unwrap } from "./outcome.js";
+import { hasFailed, unwrap } from "./outcome.js";
 import type { Consistency, NodeOptions } from "./types.js";
 
 /** The options that are added to those of a real driver. */
@@ -65,7 +65,7 @@ export class NodeFile {
       this.#node = unwrap(native.openShared({ config: check.config(source, options?.node) }));
     }
     const file = native.driverFile(this.#node, consistency);
-    if (file.failure) this.release();
+    if (hasFailed(file)) this.release();
     [this.path, this.#pragma] = unwrap(file);
   }
 

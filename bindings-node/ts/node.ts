@@ -18,7 +18,7 @@ import {
   migrateDatabases,
 } from "./migration.js";
 import { type NativeNode, native } from "./native.js";
-import { call, unwrap } from "./outcome.js";
+import { call, hasFailed, unwrap } from "./outcome.js";
 import type {
   LockHolder,
   OpenOptions,
@@ -292,8 +292,8 @@ export class Node extends NodeVerbs {
   static {
     // Not declared as a method, because users would then need @types/node.
     const value = function (this: Node, _depth: number, options: InspectOptions) {
-      const status = this.#native.status().value;
-      if (status === undefined) return "Node { closed: true }";
+      const status = this.#native.status();
+      if (hasFailed(status)) return "Node { closed: true }";
       const { nodeId, address, state, leaderId, appliedIndex, members } = status;
       const shown = { nodeId, address, state, leaderId, appliedIndex, members: members.length };
       return `Node ${inspect(shown, options)}`;

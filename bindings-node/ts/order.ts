@@ -1,14 +1,32 @@
 /** Runs asynchronous calls sequentially. */
 
-/** Starts a call after all earlier calls have finished. */
-export type InOrder = <T>(start: () => Promise<T>) => Promise<T>;
+import { type Soon, isPromise } from "./outcome.js";
 
-/** Creates an independent queue. */
+/** Starts a call after all earlier calls have finished: at once, if none is running. */
+export interface InOrder {
+  <T>(start: () => Promise<T>): Promise<T>;
+  <T>(start: () => Soon<T>): Soon<T>;
+}
+
+/** Creates an independent queue. `start` must not add to it before it returns. */
 export function inOrder(): InOrder {
-  let last: Promise<unknown> = Promise.resolve();
-  return (start) => {
-    const next = last.then(start);
-    last = next.catch(() => {});
-    return next;
-  };
+  /** Resolves when the last call has finished. Unset from then on. */
+  let last: Promise<void> | undefined;
+
+  // Awaiting the call, and nothing else, keeps the caller in the stack of its error.
+  async function hold<T>(running: Promise<T>): Promise<T> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    last = promise;
+    try {
+      return await running;
+    } finally {
+      if (last === promise) last = undefined;
+      resolve();
+    }
+  }
+
+  return (<T>(start: () => Soon<T>) => {
+    const result = last === undefined ? start() : last.then(start);
+    return isPromise(result) ? hold(result) : result;
+  }) as InOrder;
 }

@@ -4,6 +4,7 @@ import { QuorumliteError } from "./errors.js";
 import { contextOf } from "./context.js";
 import type { Database } from "./database.js";
 import { inOrder } from "./order.js";
+import { type Soon, hasFailed, isPromise } from "./outcome.js";
 import type { Session } from "./session.js";
 import type { SessionOptions } from "./types.js";
 
@@ -14,7 +15,7 @@ const CLUSTER_BUSY_TIMEOUT_MS = 60_000;
 const MAX_IDLE = 16;
 
 /** Runs `work` with a session. */
-export type Within = <T>(work: (session: Session) => Promise<T>) => Promise<T>;
+export type Within = <T>(work: (session: Session) => Soon<T>) => Promise<T>;
 
 /** Lends any number of sessions. The last one returned is the next one lent. */
 export class SessionPool {
@@ -33,8 +34,9 @@ export class SessionPool {
    * nor times out, and reads see every write. The defaults here have the same effect.
    */
   constructor(database: Database, options: SessionOptions = {}) {
-    const own = contextOf(database).native;
-    const wait = own.status().value?.address ? CLUSTER_BUSY_TIMEOUT_MS : STANDALONE_BUSY_TIMEOUT_MS;
+    const status = contextOf(database).native.status();
+    const isCluster = !hasFailed(status) && Boolean(status.address);
+    const wait = isCluster ? CLUSTER_BUSY_TIMEOUT_MS : STANDALONE_BUSY_TIMEOUT_MS;
     this.#database = database;
     this.#options = {
       ...options,
@@ -49,7 +51,11 @@ export class SessionPool {
     return this.#database.session(this.#options);
   }
 
-  async acquire(): Promise<Session> {
+  acquire(): Soon<Session> {
+    return this.#only === undefined ? (this.#idle.pop() ?? this.create()) : this.#acquireOnly();
+  }
+
+  async #acquireOnly(): Promise<Session> {
     while (this.#only !== undefined) {
       const place = this.#idle.indexOf(this.#only);
       if (place >= 0) return this.#idle.splice(place, 1)[0] as Session;
@@ -58,19 +64,24 @@ export class SessionPool {
     return this.#idle.pop() ?? this.create();
   }
 
-  /** Takes a session back. Returns false if that has discarded its transaction or its temporary objects. */
-  async release(session: Session): Promise<boolean> {
+  /**
+   * Takes a session back. Returns false if that has discarded its transaction or its temporary
+   * objects. `isAbandoned` is for a caller that has just read `inTransaction`.
+   */
+  release(session: Session, isAbandoned = session.inTransaction): Soon<boolean> {
     // The next user's writes must not join an abandoned transaction.
-    const isAbandoned = session.inTransaction;
-    const hasTemporary = !isAbandoned && session.hasTemporary && (await holdsTemporary(session));
+    if (isAbandoned || !session.hasTemporary) return this.#put(session, isAbandoned, false);
+    return holdsTemporary(session).then((hasTemporary) => this.#put(session, false, hasTemporary));
+  }
+
+  #put(session: Session, isAbandoned: boolean, hasTemporary: boolean): Soon<boolean> {
     if (this.#only === session) this.#only = undefined;
     const isKept = !isAbandoned && !(hasTemporary && this.#only !== undefined);
     if (isKept && hasTemporary) this.#only = session;
     if (isKept) this.#idle.push(session);
     if (this.#idle.length > MAX_IDLE && !this.#only) void this.#idle.shift()?.close();
-    for (const wake of this.#waiting.splice(0)) wake();
-    if (!isKept) await session.close();
-    return isKept;
+    if (this.#waiting.length > 0) for (const wake of this.#waiting.splice(0)) wake();
+    return isKept || session.close().then(() => false);
   }
 
   async closeIdle(): Promise<void> {
@@ -80,11 +91,15 @@ export class SessionPool {
 
   /** For statements outside a transaction. */
   readonly alone: Within = async (work) => {
-    const session = await this.acquire();
-    const result = await work(session).catch(async (e: unknown) => {
+    const lent = this.acquire();
+    const session = isPromise(lent) ? await lent : lent;
+    let result;
+    try {
+      result = await work(session);
+    } catch (e) {
       await this.release(session);
       throw e;
-    });
+    }
     if (await this.release(session)) return result;
     throw new TypeError(
       "the next statement may use another connection, without this transaction or temporary " +
@@ -96,12 +111,12 @@ export class SessionPool {
   async begin(sql: string): Promise<{ session: Session; within: Within; end(): Promise<unknown> }> {
     const [session, next] = [await this.acquire(), inOrder()];
     let ended: Promise<unknown> | undefined;
-    const end = () => (ended ??= next(() => this.release(session)));
+    const end = () => (ended ??= next(async () => this.release(session)));
     await session.execute(sql).catch(async (e: unknown) => {
       await end();
       throw e;
     });
-    const within: Within = (work) => {
+    const within: Within = async (work) => {
       // By then, the session may be in the transaction of its next user.
       const isLate = ended !== undefined;
       return next(() => {

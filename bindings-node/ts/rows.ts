@@ -1,8 +1,41 @@
-/** Converts native rows (arrays) to objects, in chunks for a large result. */
+/** Shapes the flat arrays of the native addon into rows and results, in chunks for a large one. */
 
 import { setImmediate as turn } from "node:timers/promises";
-import type { NativeResult, NativeRows, NativeTransactionResult } from "./native.js";
+import type { NativeChunks, NativeResult, NativeRows } from "./native.js";
+import { type Soon, after } from "./outcome.js";
 import type { ExecuteResult, Row, Rows, TransactionResult, Value } from "./types.js";
+
+/** Where the rows begin in a `NativeResult`, and the values in a `NativeRows`. */
+const [ROWS_AT, VALUES_AT] = [4, 2];
+
+interface Header {
+  readonly columns: readonly string[];
+  readonly declaredTypes: readonly (string | null)[];
+}
+
+const NO_COLUMNS: Header = { columns: [], declaredTypes: [] };
+/** V8 looks up a name that it has seen as a property much faster than a new string. */
+const headers = new Map<string, Header>();
+const MAX_HEADERS_LENGTH = 1 << 20;
+let headersLength = 0;
+
+function headerOf(text: string | null): Header {
+  if (text === null) return NO_COLUMNS;
+  const known = headers.get(text);
+  if (known !== undefined) return known;
+  const parts = text.split("\0").slice(0, -1);
+  const header = {
+    columns: parts.filter((_, i) => i % 2 === 0),
+    declaredTypes: parts.filter((_, i) => i % 2 === 1).map((type) => type || null),
+  };
+  if (headersLength > MAX_HEADERS_LENGTH) {
+    headers.clear();
+    headersLength = 0;
+  }
+  headersLength += text.length;
+  headers.set(text, header);
+  return header;
+}
 
 /** Converts one row to an object with a property for each column. */
 export function toObject(columns: readonly string[], values: readonly Value[]): Row {
@@ -25,69 +58,113 @@ export function toObject(columns: readonly string[], values: readonly Value[]): 
   return row;
 }
 
-function addArray(this: unknown[], ...values: Value[]): void {
-  this.push(values);
-}
+/** Collects the rows of one result. */
+class Collector {
+  readonly #header: Header;
+  readonly #objects: Row[] = [];
+  readonly #arrays: Value[][] = [];
 
-/** Makes `objects` of the next chunk; returns whether there are more. */
-function takeChunk({ columns, rows, chunks }: NativeRows, objects: Row[]): boolean {
-  const more = chunks?.take(addArray, rows) ?? false;
-  for (let i = objects.length; i < rows.length; i++) {
-    objects.push(toObject(columns, rows[i] as Value[]));
+  /** `from` has a `NativeRows` at the index `at`. */
+  constructor(from: readonly unknown[], at: number) {
+    this.#header = headerOf(from[at] as NativeRows[0]);
+    this.add(from, at + VALUES_AT);
   }
-  return more;
-}
 
-function finished<R>(from: NativeRows, objects: Row[]): Rows<R> {
-  // Not enumerable, so that the array compares and prints like any other.
-  Object.defineProperty(objects, "columns", { value: from.columns });
-  Object.defineProperty(objects, "declaredTypes", { value: from.declaredTypes });
-  Object.defineProperty(objects, "arrays", { value: from.rows });
-  return objects as unknown as Rows<R>;
+  /** Returns whether there were values from `start` on. */
+  add(values: readonly unknown[], start = 0): boolean {
+    const { columns } = this.#header;
+    for (let i = start; i < values.length; i += columns.length) {
+      const row = values.slice(i, i + columns.length) as Value[];
+      this.#arrays.push(row);
+      this.#objects.push(toObject(columns, row));
+    }
+    return start < values.length;
+  }
+
+  finish<R>(): Rows<R> {
+    const objects = this.#objects;
+    // Not enumerable, so that the array compares and prints like any other.
+    Object.defineProperty(objects, "columns", { value: this.#header.columns.slice() });
+    Object.defineProperty(objects, "declaredTypes", { value: this.#header.declaredTypes.slice() });
+    Object.defineProperty(objects, "arrays", { value: this.#arrays });
+    return objects as unknown as Rows<R>;
+  }
 }
 
 /** Converts all rows to their public form synchronously. */
 export function toRowsSync<R>(from: NativeRows): Rows<R> {
-  const objects: Row[] = [];
-  while (takeChunk(from, objects));
-  return finished(from, objects);
+  const rows = new Collector(from, 0);
+  const chunks = from[1];
+  if (chunks !== undefined) while (rows.add(chunks.take()));
+  return rows.finish();
 }
 
 /** Like `toRowsSync`, but yields to the event loop between chunks. */
-export function toRows<R>(from: NativeRows): Rows<R> | Promise<Rows<R>> {
-  return from.chunks === undefined ? toRowsSync(from) : inChunks(from);
+export function toRows<R>(from: NativeRows): Soon<Rows<R>> {
+  return rowsAt(from, 0);
 }
 
-async function inChunks<R>(from: NativeRows): Promise<Rows<R>> {
-  const objects: Row[] = [];
-  while (takeChunk(from, objects)) await turn();
-  return finished(from, objects);
+function rowsAt<R>(from: readonly unknown[], at: number): Soon<Rows<R>> {
+  const rows = new Collector(from, at);
+  const chunks = from[at + 1] as NativeRows[1];
+  return chunks === undefined ? rows.finish() : inChunks(rows, chunks);
 }
 
-/** The public form of a write's result. */
-export async function toResult<R>(from: NativeResult): Promise<ExecuteResult<R>> {
-  return { ...from, rows: await toRows<R>(from.rows) };
+async function inChunks<R>(rows: Collector, chunks: NativeChunks): Promise<Rows<R>> {
+  while (rows.add(chunks.take())) await turn();
+  return rows.finish();
 }
 
-/** The public result of a write in a transaction. Its counters are fetched only when read. */
-export async function toTransactionResult<R>(
-  from: NativeTransactionResult,
-): Promise<TransactionResult<R>> {
-  return {
-    get rowsAffected() {
-      return from.rowsAffected();
-    },
-    get lastInsertRowid() {
-      return from.lastInsertRowid();
-    },
-    get outboxId() {
-      return from.outboxId() ?? null;
-    },
-    rows: await toRows<R>(from.rows()),
-  };
+/** The values of the first row, perhaps followed by others, and the index at which they begin. */
+function firstValues(from: NativeRows): [readonly unknown[], number] {
+  return from[1] === undefined ? [from, VALUES_AT] : [from[1].take(), 0];
+}
+
+/** The result of `queryOne`. */
+export function firstRow<R>(from: NativeRows): R | null {
+  const [values, at] = firstValues(from);
+  if (at === values.length) return null;
+  const { columns } = headerOf(from[0]);
+  return toObject(columns, values.slice(at, at + columns.length) as Value[]) as R;
 }
 
 /** The result of `queryValue`. */
-export function firstValue<V extends Value>(rows: Rows): V | null {
-  return (rows.arrays[0]?.[0] ?? null) as V | null;
+export function firstValue<V extends Value>(from: NativeRows): V | null {
+  const [values, at] = firstValues(from);
+  return (values[at] ?? null) as V | null;
+}
+
+/** The public result of a database's write. */
+export function toResult<R>(from: NativeResult): Soon<ExecuteResult<R>> {
+  return after(rowsAt<R>(from, ROWS_AT), (rows) => ({
+    rowsAffected: from[0] as number,
+    lastInsertRowid: from[1],
+    index: from[3] as number,
+    confirmed: from[2] === null,
+    outboxId: from[2],
+    rows,
+  }));
+}
+
+/** The public result of a statement in a transaction or a session. */
+export function toTransactionResult<R>(from: NativeResult): Soon<TransactionResult<R>> {
+  return after(rowsAt<R>(from, ROWS_AT), (rows) => {
+    const counters = from[0];
+    if (typeof counters === "number") {
+      return { rowsAffected: counters, lastInsertRowid: from[1], outboxId: from[2], rows };
+    }
+    // Reading a provisional counter can cause a conflict, so only the application may do that.
+    return {
+      get rowsAffected() {
+        return counters.rowsAffected();
+      },
+      get lastInsertRowid() {
+        return counters.lastInsertRowid();
+      },
+      get outboxId() {
+        return counters.outboxId();
+      },
+      rows,
+    };
+  });
 }

@@ -4,13 +4,13 @@ import * as check from "./arguments.js";
 import type { Context } from "./context.js";
 import { checkStatement, withinSession } from "./enclosing.js";
 import { interceptedRows } from "./live-query.js";
-import { traced } from "./tracing.js";
-import { maybeInline } from "./inline.js";
-import type { NativeSession, NativeSql } from "./native.js";
+import type { NativeSession, NativeUnlimited } from "./native.js";
 import { inOrder } from "./order.js";
-import { call, unwrap } from "./outcome.js";
-import { toRows, toTransactionResult } from "./rows.js";
+import { type Soon, after, call, callSoon, unwrap } from "./outcome.js";
+import { toTransactionResult } from "./rows.js";
+import { Statements } from "./statements.js";
 import { batches } from "./stream.js";
+import type { Traced } from "./tracing.js";
 import type {
   Bindable,
   Row,
@@ -30,17 +30,29 @@ export let toSession: (from: NativeSession, context: Context) => Session;
 
 type DriverCall = [sql: string, params: unknown, signal?: AbortSignal | undefined];
 
-/** For drivers: `session.execute` without a limit on the size of the result. */
+/** For drivers: `session.execute` without a limit on the size of the result. It may throw at once. */
 export let executeUnlimited: <R = Row>(
   session: Session,
   ...args: DriverCall
-) => Promise<TransactionResult<R>>;
+) => Soon<TransactionResult<R>>;
 
 /** For drivers: yields a result of any size in batches, inside or outside a transaction. */
 export let queryBatches: <R>(session: Session, ...args: DriverCall) => AsyncGenerator<R[]>;
 
 /** For drivers: runs the function of the session's open transaction. See `enclosing.ts`. */
 export let enclose: <T>(session: Session, work: () => Promise<T>) => Promise<T>;
+
+async function withRest<R>(
+  from: Exclude<NativeUnlimited, unknown[]>,
+  signal: AbortSignal | undefined,
+): Promise<TransactionResult<R>> {
+  const result = await toTransactionResult<R>(from.result);
+  for await (const rows of batches<R>(from.rest, signal)) {
+    result.rows.push(...rows);
+    (result.rows.arrays as (readonly Value[])[]).push(...rows.arrays);
+  }
+  return result;
+}
 
 /**
  * A SQLite connection of its own, created by `node.session`.
@@ -57,11 +69,13 @@ export class Session {
   readonly #native: NativeSession;
   readonly #context: Context;
   readonly #inOrder = inOrder();
+  readonly #sql: Statements;
   #closing: Promise<void> | undefined;
 
   static {
     toSession = (from, context) => new Session(MADE_BY_NODE, from, context);
-    executeUnlimited = (session, ...args) => session.#executeUnlimited(...args);
+    executeUnlimited = (session, sql, params, signal) =>
+      session.#executeUnlimited(sql, params, signal);
     queryBatches = (session, ...args) => session.#queryBatches(...args);
     enclose = (session, work) => withinSession(session.#native, work);
   }
@@ -72,6 +86,13 @@ export class Session {
     }
     this.#native = from;
     this.#context = context;
+    const admit = (sql: Traced) => this.#admit(sql);
+    this.#sql = new Statements(from.statements(), context, { inOrder: this.#inOrder, admit });
+  }
+
+  #admit(sql: Traced): void {
+    if (typeof sql === "string") checkStatement(this.#context.native, this.#native, sql);
+    else for (const [text] of sql) this.#admit(text);
   }
 
   /**
@@ -90,58 +111,36 @@ export class Session {
     params?: Bindable<P> | null,
     options?: SignalOptions,
   ): Promise<TransactionResult<R>> {
-    const statement = check.statement(sql, params, this.#context.dates);
     const signal = check.signalOption(options, "execute");
-    const [result] = await traced(this.#context, statement[0], () =>
-      this.#inOrder(() => this.#execute(statement, false, signal)),
-    );
-    return toTransactionResult<R>(result);
+    return this.#sql.execute(sql, params, { signal }, toTransactionResult<R>);
   }
 
-  #execute(sql: NativeSql, streaming: boolean, signal: AbortSignal | undefined) {
-    checkStatement(this.#context.native, this.#native, sql[0]);
-    return call(
-      signal,
-      (cancel) => maybeInline((may) => this.#native.execute(sql, may, streaming, cancel)),
-      (late) => late[1]?.close(),
-    );
-  }
-
-  async #executeUnlimited<R>(...[sql, params, signal]: DriverCall): Promise<TransactionResult<R>> {
+  #executeUnlimited<R>(
+    sql: string,
+    params: unknown,
+    signal: AbortSignal | undefined,
+  ): Soon<TransactionResult<R>> {
     const statement = check.statement(sql, params, this.#context.dates);
-    const rows = interceptedRows<R>(this.#context, statement);
-    if (rows) return { rows: await rows, rowsAffected: 0, lastInsertRowid: 0, outboxId: null };
+    const live = interceptedRows<R>(this.#context, statement);
+    if (live)
+      return live.then((rows) => ({ rows, rowsAffected: 0, lastInsertRowid: 0, outboxId: null }));
+    const [text, names, values] = statement;
     // A later `close` must wait for the last batch.
-    const execute = async () => {
-      const [first, rest] = await this.#execute(statement, true, signal);
-      const result = await toTransactionResult<R>(first);
-      if (rest === null) return result;
-      for await (const rows of batches<R>(rest, signal)) {
-        result.rows.push(...rows);
-        (result.rows.arrays as (readonly Value[])[]).push(...rows.arrays);
-      }
-      return result;
-    };
-    return traced(this.#context, sql, () => this.#inOrder(execute));
+    return this.#sql.run(text, () => {
+      this.#admit(text);
+      const begun = callSoon(
+        signal,
+        (cancel) => this.#native.executeUnlimited(text, names, values, cancel),
+        (late) => "rest" in late && late.rest.close(),
+      );
+      return after(begun, (from) =>
+        Array.isArray(from) ? toTransactionResult<R>(from) : withRest<R>(from, signal),
+      );
+    });
   }
 
   async *#queryBatches<R>(...[sql, params, signal]: DriverCall): AsyncGenerator<R[]> {
-    const statement = check.statement(sql, params, this.#context.dates);
-    const start = async () => {
-      const lazy = await call(
-        signal,
-        (cancel) => this.#native.queryStream(statement, cancel),
-        (late) => late?.close(),
-      );
-      return lazy ? ([null, lazy] as const) : await this.#execute(statement, true, signal);
-    };
-    const [first, rest] = await traced(this.#context, sql, () => this.#inOrder(start));
-    try {
-      if (first !== null) yield await toRows<R>(first.rows());
-      if (rest !== null) yield* batches<R>(rest, signal);
-    } finally {
-      rest?.close();
-    }
+    yield* batches<R>(await this.#sql.queryStream(sql, params, { signal }, true), signal);
   }
 
   /**
@@ -153,14 +152,8 @@ export class Session {
     statements: Iterable<Statement> & object,
     options?: SignalOptions,
   ): Promise<TransactionResult[]> {
-    const batch = check.statements(statements, this.#context.dates);
     const signal = check.signalOption(options, "executeBatch");
-    const execute = () => {
-      for (const [sql] of batch) checkStatement(this.#context.native, this.#native, sql);
-      return call(signal, (cancel) => this.#native.executeBatch(batch, cancel));
-    };
-    const results = await traced(this.#context, batch, () => this.#inOrder(execute));
-    return Promise.all(results.map((result) => toTransactionResult<Row>(result)));
+    return this.#sql.executeBatch(statements, { signal }, toTransactionResult<Row>);
   }
 
   /**

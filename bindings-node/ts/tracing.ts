@@ -3,16 +3,17 @@
 import { performance } from "node:perf_hooks";
 import type { Context } from "./context.js";
 import type { NativeSql } from "./native.js";
+import type { Soon } from "./outcome.js";
 
 /** One statement's text, or a batch. */
 export type Traced = string | readonly NativeSql[];
 
 /** Runs a statement, and reports it when it has ended. */
-export function traced<T>(context: Context, sql: Traced, run: () => Promise<T>): Promise<T> {
+export function traced<T>(context: Context, sql: Traced, run: () => Soon<T>): Soon<T> {
   return context.hook.current === undefined ? run() : reporting(context, sql, run);
 }
 
-async function reporting<T>(context: Context, sql: Traced, run: () => Promise<T>): Promise<T> {
+async function reporting<T>(context: Context, sql: Traced, run: () => Soon<T>): Promise<T> {
   const began = performance.now();
   let error: Error | null = null;
   try {

@@ -6,10 +6,11 @@ import { within } from "./enclosing.js";
 import { QuorumliteError } from "./errors.js";
 import type { NativeAttempts, NativeTransaction } from "./native.js";
 import { type InOrder, inOrder } from "./order.js";
-import { call, unwrap } from "./outcome.js";
-import { firstValue, toRows, toTransactionResult } from "./rows.js";
+import { call, callSoon, unwrap } from "./outcome.js";
+import { firstRow, firstValue, toRows, toTransactionResult } from "./rows.js";
+import { type Options, Statements } from "./statements.js";
 import { type RowStream, toStream } from "./stream.js";
-import { type Traced, traced } from "./tracing.js";
+import { traced } from "./tracing.js";
 import type { Bindable, Row, Rows, Sql, Statement, TransactionResult, Value } from "./types.js";
 
 // Only this module can make a Transaction.
@@ -32,7 +33,8 @@ export class Transaction {
   readonly #native: NativeTransaction;
   readonly #context: Context;
   readonly #inOrder: InOrder;
-  readonly #signal: AbortSignal | undefined;
+  readonly #sql: Statements;
+  readonly #options: Options;
 
   static {
     make = (native, inOrder, context, signal) =>
@@ -54,12 +56,8 @@ export class Transaction {
     this.#native = native;
     this.#context = context;
     this.#inOrder = inOrder;
-    this.#signal = signal;
-  }
-
-  /** Runs a statement after the earlier ones. */
-  #run<T>(sql: Traced, start: () => Promise<T>): Promise<T> {
-    return traced(this.#context, sql, () => this.#inOrder(start));
+    this.#sql = new Statements(native.statements(), context, { inOrder });
+    this.#options = { signal };
   }
 
   /**
@@ -75,11 +73,7 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<Rows<R>> {
-    const statement = check.statement(sql, params, this.#context.dates);
-    const rows = await this.#run(statement[0], () =>
-      call(this.#signal, (cancel) => this.#native.query(statement, cancel)),
-    );
-    return toRows<R>(rows);
+    return this.#sql.query(sql, params, this.#options, toRows<R>);
   }
 
   /**
@@ -91,7 +85,7 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<R | null> {
-    return (await this.query<R, P>(sql, params))[0] ?? null;
+    return this.#sql.query(sql, params, this.#options, firstRow<R>);
   }
 
   /**
@@ -103,7 +97,7 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<V | null> {
-    return firstValue<V>(await this.query<Row, P>(sql, params));
+    return this.#sql.query(sql, params, this.#options, firstValue<V>);
   }
 
   /**
@@ -115,15 +109,8 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<RowStream<R>> {
-    const statement = check.statement(sql, params, this.#context.dates);
-    const opened = await this.#run(statement[0], () =>
-      call(
-        this.#signal,
-        (cancel) => this.#native.queryStream(statement, cancel),
-        (late) => late.close(),
-      ),
-    );
-    return toStream<R>(opened, this.#signal);
+    const opened = await this.#sql.queryStream(sql, params, this.#options);
+    return toStream<R>(opened, this.#options.signal);
   }
 
   /**
@@ -139,11 +126,7 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<TransactionResult<R>> {
-    const statement = check.statement(sql, params, this.#context.dates);
-    const result = await this.#run(statement[0], () =>
-      call(this.#signal, (cancel) => this.#native.execute(statement, cancel)),
-    );
-    return toTransactionResult<R>(result);
+    return this.#sql.execute(sql, params, this.#options, toTransactionResult<R>);
   }
 
   /**
@@ -152,11 +135,7 @@ export class Transaction {
    * @throws {@link QuorumliteError} As for `execute`.
    */
   async executeBatch(statements: Iterable<Statement> & object): Promise<TransactionResult[]> {
-    const batch = check.statements(statements, this.#context.dates);
-    const results = await this.#run(batch, () =>
-      call(this.#signal, (cancel) => this.#native.executeBatch(batch, cancel)),
-    );
-    return Promise.all(results.map((result) => toTransactionResult<Row>(result)));
+    return this.#sql.executeBatch(statements, this.#options, toTransactionResult<Row>);
   }
 
   /**
@@ -169,12 +148,7 @@ export class Transaction {
     sql: string,
     rows: Iterable<Bindable<P>> & object,
   ): Promise<TransactionResult> {
-    const text = check.text(sql, "sql");
-    const all = check.parameterRows(rows, this.#context.dates);
-    const result = await this.#run(text, () =>
-      call(this.#signal, (cancel) => this.#native.executeMany(text, all, cancel)),
-    );
-    return toTransactionResult<Row>(result);
+    return this.#sql.executeMany(sql, rows, this.#options, toTransactionResult<Row>);
   }
 
   /**
@@ -189,7 +163,7 @@ export class Transaction {
       throw new TypeError(`savepoint takes a function, not ${check.describe(work)}`);
     }
     const number = await this.#inOrder(() =>
-      call(this.#signal, (cancel) => this.#native.beginSavepoint(cancel)),
+      call(this.#options.signal, (cancel) => this.#native.beginSavepoint(cancel)),
     );
     const end = (keep: boolean, signal: AbortSignal | undefined) =>
       this.#inOrder(() =>
@@ -203,7 +177,7 @@ export class Transaction {
       await end(false, undefined).catch(() => {});
       throw e;
     }
-    await end(true, this.#signal);
+    await end(true, this.#options.signal);
     return result;
   }
 
@@ -229,7 +203,7 @@ export async function runCallback(
   try {
     await within(native, () => work(make(native, next, context, signal)));
   } finally {
-    await next(() => Promise.resolve());
+    await next(() => {});
   }
 }
 
@@ -246,7 +220,7 @@ export async function runTransaction<T>(
     try {
       const result = await within(native, () => work(make(native, next, context, signal)));
       await traced(context, "COMMIT", () =>
-        next(() => call(signal, (cancel) => native.commit(cancel))),
+        next(() => callSoon(signal, (cancel) => native.commit(cancel))),
       );
       return result;
     } catch (e) {

@@ -41,7 +41,7 @@ export async function migrate(db: { $client: Database }, config: MigrationConfig
       await session.execute(statement);
     }
   };
-  const inside = proxyDatabase((work) => work(session)) as object as SqliteRemoteDatabase;
+  const inside = proxyDatabase(async (work) => work(session)) as object as SqliteRemoteDatabase;
   await migrateProxy(inside, apply, config);
   if (before === undefined) return;
   for (const [table, count] of await dangling(session)) {

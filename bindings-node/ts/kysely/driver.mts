@@ -10,6 +10,7 @@ import {
 import { QuorumliteError } from "../errors.js";
 import type { Database } from "../database.js";
 import type { Node } from "../node.js";
+import { isPromise } from "../outcome.js";
 import { SessionPool, checkInTransaction } from "../pool.js";
 import { type Session, executeUnlimited, queryBatches } from "../session.js";
 import type { SessionOptions, SignalOptions, TransactionMode } from "../types.js";
@@ -69,13 +70,14 @@ class Connection implements DatabaseConnection {
     let result;
     try {
       if (this.#state === "open") checkInTransaction(this.session.inTransaction);
-      result = await executeUnlimited<R>(this.session, query.sql, query.parameters, signal);
+      result = executeUnlimited<R>(this.session, query.sql, query.parameters, signal);
+      if (isPromise(result)) result = await result;
     } catch (e) {
       // Only here does the async stack trace reach the application.
       if (e instanceof QuorumliteError) Error.captureStackTrace(e);
       throw e;
     }
-    if (result.rows.columns.length > 0) return { rows: [...result.rows] };
+    if (result.rows.columns.length > 0) return { rows: result.rows.slice() };
     return {
       rows: [],
       numAffectedRows: BigInt(result.rowsAffected),
@@ -124,7 +126,8 @@ export class QuorumliteDriver implements Driver {
 
   async acquireConnection(): Promise<DatabaseConnection> {
     if (this.#pool === undefined) throw new TypeError("call init() of the driver first");
-    const session = await this.#pool.acquire();
+    const lent = this.#pool.acquire();
+    const session = isPromise(lent) ? await lent : lent;
     let connection = this.#connections.get(session);
     if (connection === undefined) {
       connection = new Connection(session, this.#destroyed.signal);
@@ -168,7 +171,8 @@ export class QuorumliteDriver implements Driver {
     const isAbandoned = session.inTransaction;
     (released as Connection).ended();
     this.#lent.delete(session);
-    if ((await this.#pool?.release(session)) || isAbandoned) return;
+    const isKept = this.#pool?.release(session, isAbandoned);
+    if ((isPromise(isKept) ? await isKept : isKept) || isAbandoned) return;
     throw new TypeError(
       "another connection has temporary objects, so these were dropped: create and drop them " +
         "within one transaction",
