@@ -56,6 +56,7 @@ bench-rust: ## Measure single calls in Rust
 bench-node: node-release ## Measure single calls in Node.js
 	cd $(BENCHMARKS)/node && npm install --silent --no-package-lock --ignore-scripts
 	node $(BENCHMARKS)/node/calls.mjs
+	node $(BENCHMARKS)/node/statements.mjs
 
 # LIBRARY names a libquorumlite_uniffi that is built already.
 bench-jvm: kotlin-build ## Measure single calls on the JVM
