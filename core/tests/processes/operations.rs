@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorumlite::{
     BackupFormat, BackupOptions, BackupStep, Event, EventKind, EventStream, LoadOptions, Node,
-    Value, VoterPolicy, WriteOptions,
+    ProblemCode, Value, VoterPolicy, WriteOptions,
 };
 
 use crate::common::eventually;
@@ -49,7 +49,9 @@ async fn status_and_events_follow_the_owner() {
     assert_eq!(next_leader(&events).await.node_id, Some(status.node_id.clone()));
 
     first.kill();
-    eventually("no owner", || async { node.status().unwrap().not_serving }).await;
+    let orphaned = || async { node.status().ok().filter(|status| status.not_serving.is_some()) };
+    let orphaned = eventually("no owner", orphaned).await;
+    assert_eq!(orphaned.problem(ProblemCode::NotServing), orphaned.not_serving);
     let second = Child::open(dir.path());
     assert_eq!(next_leader(&events).await.node_id, Some(status.node_id));
     eventually("the new owner's status", || async {

@@ -212,7 +212,9 @@ async fn a_follower_without_space_for_its_log_reports_that_and_blocks_no_writer(
     })
     .await;
     assert!(status.problem(ProblemCode::NoFailover).unwrap().contains("n2"));
-    assert!(nodes[1].metrics_text().unwrap().contains("failures_tolerated{node=\"n1\"} 0"));
+    let metrics = nodes[1].metrics_text().unwrap();
+    assert!(metrics.contains("failures_tolerated{node=\"n1\"} 0"));
+    assert!(metrics.contains("problems{node=\"n1\",code=\"LOW_SPACE\"} 1"), "{metrics}");
 
     // At this level, the transaction asks for the write lock without catching up first.
     let options = SessionOptions { consistency: Some(Consistency::None), ..Default::default() };

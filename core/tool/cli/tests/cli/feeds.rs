@@ -74,7 +74,14 @@ fn health_warns_of_a_filling_feed_and_fails_for_a_lost_one() {
     ask(dir, "INSERT INTO t VALUES (zeroblob(1200))");
     let (status, _, err) = health("");
     assert!(status == Some(3) && err.contains("\"tail\""), "{err}");
-    assert_eq!(health("--ready").0, Some(0));
+    let (status, out, _) = health("--ready --json");
+    assert_eq!(status, Some(0));
+    let report: Value = serde_json::from_str(&out).unwrap();
+    for (code, severity) in [("FEED_LOST", "error"), ("FEED_FILLING", "warning")] {
+        let problems = report["problems"].as_array().unwrap().iter();
+        let found = problems.filter(|problem| problem["code"] == code);
+        assert!(found.map(|problem| &problem["severity"]).eq([&json!(severity)]), "{report}");
+    }
     feeds(dir, "drop tail");
     let (status, out, _) = health("");
     assert!(status == Some(0) && out.contains("warning: the feed \"audit\""), "{out}");

@@ -122,7 +122,8 @@ fn health_needs_a_running_node() {
     served.wait_for("ready");
     assert_eq!(health(), Some(0));
     let report = super::commands::json(on("health --json", &data, "--timeout 60"));
-    assert!(report["failures_tolerated"] == 0 && report["failover_warning"].is_null(), "{report}");
+    assert_eq!(report["failures_tolerated"], 0);
+    assert!(report["problems"].as_array().unwrap().iter().all(|p| p["code"] != "NO_FAILOVER"));
     assert_eq!(run(on("health --can-stop", &data, "--timeout 60"), "").status.code(), Some(3));
     assert_eq!(served.end(Signal::SIGTERM), Some(0));
     assert_eq!(health(), Some(3));

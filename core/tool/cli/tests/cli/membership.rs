@@ -80,7 +80,9 @@ fn grow_from_one_machine_to_three(options: &str) {
     let mut all = Machines::new(options);
     all.start("n2", "");
     all.until_roles(&["n1"], &["n2"]);
-    let warning = all.until("n2", |_| true)["failover_warning"].to_string();
+    let reported = all.until("n2", |_| true);
+    let mut problems = reported["problems"].as_array().unwrap().iter();
+    let warning = problems.find(|p| p["code"] == "NO_FAILOVER").unwrap()["message"].to_string();
     assert!(warning.contains("no failover") && warning.contains("n2 will not vote"), "{warning}");
     all.kill("n2");
     all.write("n1");
