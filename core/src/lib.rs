@@ -138,7 +138,6 @@ pub mod simulation {
 
     /// The components of an open node in this process, for the calls that other processes make.
     pub fn core(node: &crate::Node) -> Option<std::sync::Arc<quorumlite_cluster::ClusterCore>> {
-        let crate::backend::Route::Local(node) = node.backend.route() else { return None };
-        node.core().ok().cloned()
+        node.backend.local()?.core().ok().cloned()
     }
 }

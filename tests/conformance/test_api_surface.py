@@ -86,7 +86,7 @@ EXCEPTIONS = {
         "Session": "create_aggregate create_collation create_function load_extension",
     },
     "for the HTTP server and the command line tool": {
-        "Database": "ack_feed execute_each read_feed",
+        "Database": "ack_feed read_feed",
         "Node": "restored stored_backups sync_database",
     },
 }

@@ -1,16 +1,23 @@
 //! [`Backend`]: runs a handle's SQL in this process, and sends the rest of its calls to the node,
 //! which may be in another one.
+//!
+//! A call is a [`Request`]. [`access`] chooses its way, which is [`direct`] or the [`socket`], and
+//! both end in [`answer`].
 
+mod access;
+mod answer;
 mod deferred;
+mod direct;
 mod outbox;
 mod reads;
+mod request;
+mod socket;
 pub(crate) mod statement_hook;
 mod writes;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::Either;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
@@ -22,7 +29,11 @@ use quorumlite_system::Fence;
 use quorumlite_vfs::Options;
 use tokio_util::task::TaskTracker;
 
+use self::access::Access;
+pub(crate) use self::answer::feeds::FeedReader;
+pub(crate) use self::answer::supervisor::MOVE_PREFIX;
 use self::deferred::Deferred;
+pub(crate) use self::request::Request;
 use self::statement_hook::StatementHook;
 use crate::handle::write_queue::WriteQueues;
 use crate::ipc::client::RemoteNode;
@@ -31,21 +42,9 @@ use crate::local::LocalNode;
 /// A handle on one database.
 #[derive(Clone)]
 pub(crate) struct Backend {
-    pub(crate) opened: Opened,
+    /// How the handle was opened. That holds its defaults and its lifetime for good.
+    opened: Arc<dyn Access>,
     sql: Arc<Sql>,
-}
-
-/// How a handle was opened. That variant holds the handle's defaults and lifetime for good.
-#[derive(Clone)]
-pub(crate) enum Opened {
-    Local(LocalNode),
-    Remote(RemoteNode),
-}
-
-/// Where a new call runs. A takeover changes it from remote to local, and nothing changes it back.
-pub(crate) enum Route<'a> {
-    Local(&'a LocalNode),
-    Remote(&'a RemoteNode),
 }
 
 /// What all SQL of a handle has in common.
@@ -74,22 +73,12 @@ pub(crate) struct Sql {
     pub(crate) deferred: Arc<Deferred>,
 }
 
-/// Evaluates the same expression for both variants.
-macro_rules! both {
-    ($backend:expr, $node:ident => $value:expr) => {
-        match &$backend.opened {
-            Opened::Local($node) => $value,
-            Opened::Remote($node) => $value,
-        }
-    };
-}
-
 impl Backend {
     /// A handle on the default database of a node in this process.
-    pub(crate) fn local(node: LocalNode) -> Backend {
+    pub(crate) fn direct(node: LocalNode) -> Backend {
         let sql =
             Sql::new(node.pool(), &node.default_database(), node.settings(), node.has_token());
-        Backend { opened: Opened::Local(node), sql }
+        Backend { opened: Arc::new(node), sql }
     }
 
     /// A client's handle on the default database.
@@ -101,7 +90,7 @@ impl Backend {
             ConnectionSettings::from_bits(link.owner().settings),
             link.owner().has_token,
         );
-        Backend { opened: Opened::Remote(node), sql }
+        Backend { opened: Arc::new(node), sql }
     }
 
     /// The same handle with other rules for its SQL.
@@ -121,18 +110,8 @@ impl Backend {
         Options { timeout, consistency: Consistency::None, fence }
     }
 
-    pub(crate) fn route(&self) -> Route<'_> {
-        match &self.opened {
-            Opened::Local(node) => Route::Local(node),
-            Opened::Remote(node) => node.promoted().map_or(Route::Remote(node), Route::Local),
-        }
-    }
-
     pub(crate) fn is_dial_out(&self) -> bool {
-        match self.route() {
-            Route::Local(node) => node.is_dial_out(),
-            Route::Remote(node) => node.last_link().owner().is_dial_out,
-        }
+        self.node().is_dial_out()
     }
 
     /// Whether both handles use one database of one node, and so share its write lock.
@@ -143,37 +122,22 @@ impl Backend {
 
     /// The IDs of the node and of its cluster.
     pub(crate) fn ids(&self) -> Result<(String, String)> {
-        match self.route() {
-            Route::Local(node) => {
-                let replica = &node.core()?.replica;
-                Ok((replica.node_id().to_owned(), replica.identity.cluster_hex()))
-            }
-            Route::Remote(node) => {
-                let link = node.last_link();
-                Ok((link.owner().node_id.clone(), link.owner().cluster_id.clone()))
-            }
-        }
+        self.node().ids()
     }
 
     /// Fails with `Closed` once the handle has started closing.
     pub(crate) fn check_open(&self) -> Result<()> {
-        match &self.opened {
-            Opened::Local(node) => node.core().map(drop),
-            Opened::Remote(node) => node.check_open(),
-        }
+        self.opened.handle().check_open()
     }
 
     /// Fails with the cause if the node is in this process and has stopped.
     pub(crate) fn check_running(&self) -> Result<()> {
-        match self.route() {
-            Route::Local(node) => node.core()?.replica.check_running(),
-            Route::Remote(_) => Ok(()),
-        }
+        self.local().map_or(Ok(()), |node| node.core()?.replica.check_running())
     }
 
     /// Cancelled when the handle starts closing.
     pub(crate) fn closing(&self) -> &Cancel {
-        both!(self, node => node.closing())
+        &self.opened.handle().closing
     }
 
     /// A token that is cancelled with `other`, and when the handle starts closing.
@@ -183,24 +147,23 @@ impl Backend {
 
     /// The work that closing waits for.
     pub(crate) fn writes(&self) -> &TaskTracker {
-        both!(self, node => node.writes())
+        &self.opened.handle().writes
     }
 
     pub(crate) fn runtime(&self) -> &env::Spawner {
-        both!(self, node => node.runtime())
+        &self.opened.handle().runtime
     }
 
     pub(crate) fn timeout(&self, timeout: Option<Duration>) -> Duration {
-        both!(self, node => node.timeout(timeout))
+        self.opened.handle().timeout(timeout)
     }
 
     pub(crate) fn deadline(&self, timeout: Option<Duration>) -> Instant {
-        env::now() + self.timeout(timeout)
+        self.opened.handle().deadline(timeout)
     }
 
-    /// A handle keeps its queue after a takeover, which preserves the order of its writes.
     pub(crate) fn queue(&self) -> &Arc<WriteQueues> {
-        both!(self, node => node.queue())
+        &self.opened.handle().queue
     }
 
     /// The level of reads that specify none, also those of drivers. Programs written for SQLite
@@ -214,15 +177,12 @@ impl Backend {
     }
 
     fn shared(&self) -> MemoryGuard {
-        both!(self, node => node.shared())
+        self.opened.shared()
     }
 
     /// See [`Node::close`](crate::Node::close).
     pub(crate) fn close(&self) -> impl Future<Output = Result<()>> + Send + use<> {
-        match &self.opened {
-            Opened::Local(node) => Either::Left(node.close()),
-            Opened::Remote(node) => Either::Right(node.close()),
-        }
+        self.opened.close()
     }
 }
 

@@ -15,7 +15,7 @@ use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_cluster::WritePosition;
 use quorumlite_sqlite::{Connection, Limits, Read, timed_out};
 
-use super::{Backend, Route};
+use super::{Backend, Request};
 use crate::ipc::protocol::subscription_call::Call;
 use crate::ipc::protocol::{Names, body_of};
 use crate::options::ReadOptions;
@@ -26,19 +26,8 @@ const INTERRUPT_GRACE: Duration = Duration::from_millis(200);
 impl Backend {
     /// The names of the databases that this replica has now, and that match one of `patterns`.
     pub(crate) async fn find_databases(&self, patterns: Vec<String>) -> Result<Vec<String>> {
-        match self.route() {
-            Route::Local(node) => {
-                let catalog = node.core()?.consensus.store().select(&patterns);
-                // The catalog can be ahead of the applied index, and later reads must find these.
-                let newest = catalog.iter().map(|(_, state)| state.index).max();
-                self.advance_to(newest.unwrap_or(0));
-                Ok(catalog.into_iter().map(|(name, _)| name).collect())
-            }
-            Route::Remote(node) => {
-                let call = Call::Databases(Names { names: patterns });
-                Ok(body_of!(Names, node.look_up(call).await?)?.names)
-            }
-        }
+        let call = Call::Databases(Names { names: patterns });
+        Ok(body_of!(Names, self.ask(call.into()).await?)?.names)
     }
 
     /// The log index that a read at `session` must include.
@@ -83,14 +72,7 @@ impl Backend {
     pub(crate) fn is_caught_up(&self, options: &ReadOptions, after: u64) -> bool {
         let level = self.level(options);
         let shared = self.shared();
-        // `None` leaves the decision to the shared memory.
-        let node_answer = match self.route() {
-            Route::Local(node) => node.is_current(level, options.max_staleness),
-            // The owner knows the age of the data, and the cause of its failure.
-            Route::Remote(_) => {
-                (options.max_staleness.is_some() || shared.has_failed()).then_some(false)
-            }
-        };
+        let node_answer = self.node().is_current(&shared, level, options.max_staleness);
         let is_current = node_answer.unwrap_or_else(|| match level {
             Consistency::None | Consistency::Session => true,
             Consistency::Acknowledged => shared.is_fresh(),
@@ -104,7 +86,7 @@ impl Backend {
         is_caught_up
     }
 
-    fn required(&self, level: Consistency, after: u64) -> u64 {
+    pub(super) fn required(&self, level: Consistency, after: u64) -> u64 {
         let ignores_session = level == Consistency::None || InjectedBug::ForgetSession.is_active();
         if ignores_session { after } else { after.max(self.position()) }
     }
@@ -116,11 +98,8 @@ impl Backend {
             return Ok(());
         }
         let level = self.level(options);
-        let waiting = match self.route() {
-            Route::Local(node) => boxed(node.catch_up(level, options, self.required(level, after))),
-            Route::Remote(node) => boxed(node.catch_up(level, options, after)),
-        };
-        self.cancel_with(&options.cancel).unless(waiting).await
+        let waiting = self.send(Request::CatchUp { level, options, after });
+        self.cancel_with(&options.cancel).unless(waiting).await.map(drop)
     }
 
     /// As [`Backend::catch_up`], with the handle's timeout, and by default at its level.
@@ -168,9 +147,9 @@ impl Backend {
             read.deadline + INTERRUPT_GRACE,
             self.sql.pool.query(database, statement, read),
         );
-        match (answer.await.unwrap_or_else(|_| Err(timed_out())), self.route()) {
+        match (answer.await.unwrap_or_else(|_| Err(timed_out())), self.client()) {
             // If the process that owned the node is gone, report why instead.
-            (Err(error), Route::Remote(node))
+            (Err(error), Some(node))
                 if matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Unavailable) =>
             {
                 node.link(env::now()).await.and(Err(error))
@@ -190,12 +169,9 @@ impl Backend {
         if !self.is_caught_up(options, 0) {
             // A caller that must not block tries again asynchronously. That attempt counts the
             // error.
-            let refusal = match self.route() {
-                Route::Local(node) if may_block => {
-                    node.refusal(self.level(options), options.max_staleness)
-                }
-                _ => None,
-            };
+            let node = self.local().filter(|_| may_block);
+            let refusal =
+                node.and_then(|node| node.refusal(self.level(options), options.max_staleness));
             return match refusal {
                 Some(error) if InjectedBug::UncountedRefusal.is_active() => Err(error),
                 Some(error) => self.counted(Err(error)),
@@ -234,7 +210,7 @@ impl Backend {
 
     /// Adds a read to the metrics, which only the owner has.
     pub(crate) fn counted<T>(&self, answer: Result<T>) -> Result<T> {
-        if let Route::Local(node) = self.route() {
+        if let Some(node) = self.local() {
             node.counters().read(&answer);
         }
         answer

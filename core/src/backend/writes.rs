@@ -10,8 +10,9 @@ use quorumlite_cluster::{Caller, RequestId, Write, log_index};
 use quorumlite_sqlite::{Step, first_keyword};
 use quorumlite_system::{Action, CommandResult, Key};
 
-use super::{Backend, Opened, Route};
+use super::{Backend, Request};
 use crate::handle::write_queue::{GroupSender, PendingAdmission};
+use crate::ipc::client::RemoteNode;
 use crate::ipc::protocol::CheckKey;
 use crate::ipc::protocol::subscription_call::Call;
 use crate::options::WriteOptions;
@@ -92,10 +93,7 @@ impl Backend {
         let _in_flight = self.writes().token();
         let database = &self.sql.database;
         self.check_open()?;
-        Ok(match &self.opened {
-            Opened::Local(node) => node.core()?.send_group(database, writes, deadline).await,
-            Opened::Remote(node) => node.send_group(database, writes, deadline).await,
-        })
+        self.send(Request::Write { database, writes, deadline }).await?.into_written()
     }
 
     /// # Errors
@@ -122,38 +120,24 @@ impl Backend {
         key: Option<&str>,
     ) -> Result<PendingAdmission> {
         self.check_open()?;
-        let database = &self.sql.database;
         let write = self.single_write(statement, key)?;
-        match &self.opened {
-            _ if self.sql.offline_writes => {
-                self.queue().enter(database, write, self, self.runtime())
-            }
-            Opened::Local(node) => {
-                node.queue().enter(database, write, node.core()?, node.runtime())
-            }
-            Opened::Remote(node) => node.queue().enter(database, write, node, node.runtime()),
+        if self.sql.offline_writes {
+            return self.queue().enter(&self.sql.database, write, self, self.runtime());
         }
+        self.opened.enqueue(self, write)
     }
 
     /// Changes a feed, or releases an abandoned lock.
     pub(crate) async fn command(&self, action: Action, deadline: Instant) -> Result<()> {
         let _in_flight = self.writes().token();
         self.check_open()?;
-        match self.route() {
-            Route::Local(node) => {
-                node.command(action, Caller { id: None, fence: self.sql.fence }, deadline).await
-            }
-            Route::Remote(node) => node.command(action, deadline).await,
-        }
-        .map(drop)
+        let caller = Caller { id: None, fence: self.sql.fence };
+        self.send(Request::Command { action, caller, deadline }).await?.into_outcome().map(drop)
     }
 
     /// The ID for a commit of pages, if this process may outlive the node's.
     pub(crate) fn begin_request(&self) -> Option<RequestId> {
-        match self.route() {
-            Route::Local(_) => None,
-            Route::Remote(node) => Some(node.begin_request()),
-        }
+        self.client().map(RemoteNode::begin_request)
     }
 
     /// The log index of the commit `request`, or `None` if it will never take effect.
@@ -162,12 +146,8 @@ impl Backend {
         request: &RequestId,
         deadline: Instant,
     ) -> Result<Option<u64>> {
-        let outcome = match &self.opened {
-            Opened::Local(node) => {
-                node.core()?.writes.resolve(request.to_external(), deadline).await
-            }
-            Opened::Remote(node) => node.resolve(request, deadline).await,
-        };
+        let resolve = Request::Resolve { id: request.to_external(), deadline };
+        let outcome = self.send(resolve).await?.into_outcome();
         let index = log_index(&outcome);
         match outcome {
             Err(error) if error.has_cause(ConflictCause::NotApplied) => Ok(None),
@@ -177,13 +157,7 @@ impl Backend {
 
     /// Fails if the local replica knows that `key` is used.
     pub(crate) async fn check_key(&self, key: Key) -> Result<()> {
-        let database = &*self.sql.database;
-        match self.route() {
-            Route::Local(node) => node.check_key(database, key).await,
-            Route::Remote(node) => {
-                let check = CheckKey { database: database.to_owned(), key: key.to_bytes() };
-                node.look_up(Call::CheckKey(check)).await.map(drop)
-            }
-        }
+        let check = CheckKey { database: self.sql.database.to_string(), key: key.to_bytes() };
+        self.send(Call::CheckKey(check).into()).await.map(drop)
     }
 }

@@ -10,7 +10,7 @@ use quorumlite_base::host::temporary_folder::Claim;
 use quorumlite_cluster::config::Config;
 use quorumlite_cluster::{ClusterCore, DataDirectory, Registry, Slot, check_import_file};
 
-use super::{Defaults, Handle, LocalNode};
+use super::{Defaults, Inner, LocalNode};
 
 impl LocalNode {
     /// Opens a handle, or returns `None` if another process has locked the directory, whose path
@@ -56,7 +56,7 @@ impl LocalNode {
         keeps_open: bool,
     ) -> Result<LocalNode> {
         self.core()?;
-        let Handle { core, slot, .. } = &*self.handle;
+        let Inner { core, slot, .. } = &*self.inner;
         let mut is_weak = true;
         // Shutdown holds the slot while it waits for the server, which calls this.
         if keeps_open

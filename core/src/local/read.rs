@@ -18,7 +18,7 @@ impl LocalNode {
         level: Consistency,
         max_staleness: Option<Duration>,
     ) -> Option<bool> {
-        let core = &self.handle.core;
+        let core = &self.inner.core;
         let replica = &core.replica;
         // After a failure, Raft's last state and the files are still readable, but stale.
         if replica.stopped().is_some() && !InjectedBug::ReadAfterFailure.is_active() {
@@ -38,7 +38,7 @@ impl LocalNode {
         level: Consistency,
         max_staleness: Option<Duration>,
     ) -> Option<Error> {
-        let core = &self.handle.core;
+        let core = &self.inner.core;
         let is_stale = || {
             core.reads.check_staleness(level, max_staleness).err().filter(|_| !self.is_dial_out())
         };
@@ -53,7 +53,7 @@ impl LocalNode {
         after: u64,
     ) -> Result<()> {
         let core = self.core()?;
-        let deadline = self.deadline(options.timeout);
+        let deadline = self.handle().deadline(options.timeout);
         core.replica.check_running()?;
         if core.reads.needs_refresh(level, options.max_staleness) {
             boxed(core.reads.refresh(deadline)).await;

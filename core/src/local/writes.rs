@@ -24,7 +24,7 @@ impl LocalNode {
         deadline: Instant,
     ) -> Boxed<'_, CommandResult> {
         boxed(async move {
-            let result = self.handle.core.writes.command(action, caller, deadline).await;
+            let result = self.inner.core.writes.command(action, caller, deadline).await;
             self.advance_to(log_index(&result));
             result
         })
@@ -36,16 +36,16 @@ impl LocalNode {
         record: OutboxRecord,
         timeout: Option<Duration>,
     ) -> Result<(u64, Vec<ExecuteResult>)> {
-        let _in_flight = self.writes().token();
+        let _in_flight = self.handle().writes.token();
         let statements = codec::statements_from_proto(record.statements)?;
         let steps = codec::steps_from_proto(record.steps)?;
-        let outbox = &self.handle.core.outbox;
-        outbox.add(&record.database, &statements, &steps, self.timeout(timeout)).await
+        let outbox = &self.inner.core.outbox;
+        outbox.add(&record.database, &statements, &steps, self.handle().timeout(timeout)).await
     }
 
     /// Fails if this replica knows that `key` is used in `database`.
     pub(crate) async fn check_key(&self, database: &str, key: Key) -> Result<()> {
-        self.core()?.databases.check_key(database, key, self.deadline(None)).await
+        self.core()?.databases.check_key(database, key, self.handle().deadline(None)).await
     }
 }
 

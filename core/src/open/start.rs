@@ -39,7 +39,7 @@ pub(super) async fn start(
     let has_just_imported = !had_imported && core.is_founder() && has_accepted_import(config.dir());
     // The warnings are skipped while the node replays its log, because they would wait for that.
     if has_just_imported && !core.replica.is_behind() {
-        log_load_warnings(&Backend::local(node.clone())).await;
+        log_load_warnings(&Backend::direct(node.clone())).await;
     }
     let owner = describe(&core, &node, config, http.as_ref().map_or(0, |http| http.port));
     if let Some(http) = http {

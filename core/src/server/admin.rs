@@ -9,6 +9,7 @@ use quorumlite_cluster::codec::malformed;
 
 use super::client::Client;
 use crate::api::node::Node;
+use crate::backend::Request;
 use crate::ipc::protocol::admin_call::Call;
 use crate::ipc::protocol::reply::Body;
 use crate::ipc::protocol::{AdminCall, Records, Reply, unsupported};
@@ -44,7 +45,7 @@ pub(super) async fn handle(
             created = client.insert(Arc::new(FeedGuard { node, name }));
             None
         }
-        call => node.ask(call, timeout).await?,
+        call => node.backend.ask(Request::Admin(call, timeout)).await?,
     };
     Ok(Reply { created, body, ..Reply::default() })
 }
@@ -63,7 +64,7 @@ impl Drop for FeedGuard {
         }
         let node = Node::new(self.node.clone());
         let feed = std::mem::take(&mut self.name);
-        self.node.runtime().spawn(async move {
+        self.node.handle().runtime.spawn(async move {
             let dropped = crate::api::feed::catalog::remove(&node.backend, &feed).await;
             if let Some(error) = dropped.err().filter(|e| e.code() != ErrorCode::ConfigFeedUnknown)
             {

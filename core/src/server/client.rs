@@ -52,7 +52,7 @@ impl Client {
         drain: Arc<Drain>,
     ) -> Client {
         Client {
-            node: Node::on(Backend::local(local.clone()).with(|sql| sql.fence = hello.fence)),
+            node: Node::on(Backend::direct(local.clone()).with(|sql| sql.fence = hello.fence)),
             local,
             claims: ClaimSet::new(hello.claims),
             drain,
@@ -125,7 +125,7 @@ impl Client {
     /// Releases all locks that the client may hold. It must no longer rely on any.
     pub(super) async fn release_claims(&self) {
         let claims = self.claims.to_vec();
-        let deadline = self.local.deadline(Some(RELEASE_TIMEOUT));
+        let deadline = self.node.backend.deadline(Some(RELEASE_TIMEOUT));
         let releases = claims
             .iter()
             .map(|claim| self.local.command(claim.release(), Caller::default(), deadline));

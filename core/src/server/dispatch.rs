@@ -11,12 +11,14 @@ use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 
 use super::client::Client;
-use super::{admin, reads, subscriptions, writes};
+use super::{admin, writes};
+use crate::backend;
 use crate::ipc::protocol::request::Body;
 use crate::ipc::protocol::{
-    Empty, MAX_REPLY_BYTES, Reply, Request, admin_call, frame, from_micros, outbox_call, reply,
-    unsupported,
+    Empty, MAX_POLL_MARGIN, MAX_REPLY_BYTES, Reply, Request, admin_call, frame, from_micros,
+    outbox_call, reply, unsupported,
 };
+use crate::options::ReadOptions;
 
 /// Runs `request`, and sends its reply.
 pub(super) async fn answer(client: &Arc<Client>, Request { id, timeout_us, body }: Request) {
@@ -41,7 +43,7 @@ pub(super) async fn answer(client: &Arc<Client>, Request { id, timeout_us, body 
     let _in_flight = (!is_long_poll).then_some(in_flight);
     let timeout = timeout_us.map(|micros| from_micros(micros).min(FOREVER));
     let was_resent = matches!(&body, Body::Write(write) if write.resent);
-    let handler = AssertUnwindSafe(route(client, body, timeout));
+    let handler = AssertUnwindSafe(run(client, body, timeout));
     let work = async move { handler.catch_unwind().await.unwrap_or_else(|_| Err(panicked())) };
     finish(match client.run(id, is_long_poll, &Cancel::child([&client.ended]), work).await {
         Err(error) if was_resent && error.code() == ErrorCode::BusyLimit => {
@@ -51,18 +53,27 @@ pub(super) async fn answer(client: &Arc<Client>, Request { id, timeout_us, body 
     });
 }
 
-fn route(client: &Arc<Client>, body: Body, timeout: Option<Duration>) -> Boxed<'_, Result<Reply>> {
+fn run(client: &Arc<Client>, body: Body, timeout: Option<Duration>) -> Boxed<'_, Result<Reply>> {
+    let node = &client.node.backend;
     match body {
-        Body::Read(read) => boxed(reads::handle(client, read, timeout)),
+        // The client runs the read itself afterwards.
+        Body::Read(read) => boxed(async move {
+            let options = ReadOptions { timeout, ..read.options()? };
+            node.catch_up(&options, read.after).await.map(|()| Reply::default())
+        }),
         Body::Write(call) => boxed(writes::handle(client, call, timeout)),
-        Body::Subscription(call) => boxed(subscriptions::handle(client, call, timeout)),
+        Body::Subscription(call) => boxed(async move {
+            let call = call.call.ok_or_else(unsupported)?;
+            let margin = node.timeout(None).min(MAX_POLL_MARGIN);
+            let wait = node.timeout(timeout).saturating_sub(margin);
+            let body = node.ask(backend::Request::Subscription(call, Some(wait))).await?;
+            Ok(Reply { body, ..Reply::default() })
+        }),
         Body::Admin(call) => boxed(admin::handle(client, call, timeout)),
         Body::Outbox(call) => boxed(async move {
             let call = call.call.ok_or_else(unsupported)?;
-            Ok(Reply {
-                body: client.node.backend.outbox_call(call, timeout).await?,
-                ..Reply::default()
-            })
+            let body = node.ask(backend::Request::Outbox(call, timeout)).await?;
+            Ok(Reply { body, ..Reply::default() })
         }),
         Body::Cancel(_) | Body::Release(_) | Body::Ping(_) | Body::Disconnect(_) => {
             boxed(async { Err(unsupported()) })

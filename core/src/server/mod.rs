@@ -1,7 +1,8 @@
 //! The owner's side: accepts other processes, and runs their calls on a local handle.
 //!
 //! [`listener`] accepts connections, [`connection`] serves them, and [`dispatch`]
-//! passes each call to the module for its family. [`drain`] orders the shutdown.
+//! turns each message into the request that a handle in this process would make.
+//! [`drain`] orders the shutdown.
 
 mod admin;
 mod client;
@@ -9,9 +10,6 @@ mod connection;
 mod dispatch;
 mod drain;
 mod listener;
-mod reads;
-mod subscriptions;
-pub(crate) mod supervisor;
 #[cfg(test)]
 mod tests;
 mod writes;

@@ -9,7 +9,7 @@ use quorumlite_system::proto::RequestId;
 use quorumlite_system::{CommandResult, Key};
 
 use super::client::Client;
-use crate::handle::write_queue::GroupSender;
+use crate::backend::Request;
 use crate::ipc::protocol::write_call::Call;
 use crate::ipc::protocol::{Reply, WriteCall, claim_of, reply, unsupported};
 
@@ -19,16 +19,18 @@ pub(super) async fn handle(
     timeout: Option<Duration>,
 ) -> Result<Reply> {
     let WriteCall { resent, call } = call;
-    let node = &client.local;
+    let node = &client.node.backend;
     let deadline = node.deadline(timeout);
-    let fence = client.node.backend.sql().fence;
+    let fence = node.sql().fence;
     let results = match call.ok_or_else(unsupported)? {
         Call::Group(group) if group.writes.len() > MAX_GROUP_WRITES => {
             return Err(malformed("a group of writes"));
         }
         Call::Group(group) => {
             let writes = group.writes.into_iter().map(|write| decode_write(write, resent, fence));
-            node.core()?.send_group(&group.database, writes.collect::<Result<_>>()?, deadline).await
+            let writes = writes.collect::<Result<_>>()?;
+            let write = Request::Write { database: &group.database, writes, deadline };
+            node.send(write).await?.into_written()?
         }
         Call::Command(command) => {
             let id = decode_id(command.id, resent)?;
@@ -36,10 +38,13 @@ pub(super) async fn handle(
             // A replaced instance can still release its locks.
             let caller =
                 Caller { id: Some(id), fence: fence.filter(|_| claim_of(&action).is_none()) };
-            vec![client.claims.track(&action, node.command(action.clone(), caller, deadline)).await]
+            let command = Request::Command { action: action.clone(), caller, deadline };
+            let outcome = async { node.send(command).await?.into_outcome() };
+            vec![client.claims.track(&action, outcome).await]
         }
         Call::Resolve(id) => {
-            vec![node.core()?.writes.resolve(decode_id(Some(id), true)?, deadline).await]
+            let id = decode_id(Some(id), true)?;
+            node.send(Request::Resolve { id, deadline }).await?.into_written()?
         }
     };
     results.iter().try_for_each(|result| check_handover(client, result))?;

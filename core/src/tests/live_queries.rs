@@ -11,8 +11,8 @@ use futures_util::{FutureExt, TryStreamExt};
 use tokio::time::timeout;
 
 use super::{TEST_TIMEOUT, close, cluster, occupy_readers};
-use crate::api::watch::find_written;
-use crate::ipc::protocol::FindWritten;
+use crate::ipc::protocol::subscription_call::Call;
+use crate::ipc::protocol::{FindWritten, body_of};
 use crate::{Config, ErrorKind, Node, Rows, Watch, params};
 
 const BRIEF: Duration = Duration::from_millis(100);
@@ -286,7 +286,9 @@ async fn a_write_does_not_wake_the_live_queries_of_other_databases() {
     tenant.execute("CREATE TABLE a(x)", ()).await.unwrap();
     let after = Some(tenant.written_tables(None, false).await.unwrap().position.index);
     let find = FindWritten { database: "tenant".into(), after, outbox_version: 0, wait: true };
-    let mut written = pin!(find_written(&node.backend, find));
+    let mut written = pin!(async {
+        body_of!(WrittenTables, node.backend.ask(Call::WrittenTables(find).into()).await?)
+    });
     let wake_ups = Arc::<WakeUps>::default();
     let waker = Waker::from(wake_ups.clone());
     assert!(written.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());

@@ -5,7 +5,6 @@ use std::time::Duration;
 use quorumlite_system::feeds::lock_name;
 
 use super::TEST_TIMEOUT;
-use crate::backend::Route;
 use crate::{Config, Migration, MigrationStep, Migrator, Node, Value};
 
 async fn open() -> Node {
@@ -14,7 +13,7 @@ async fn open() -> Node {
 
 /// Leaves the state after the lock has expired, and another holder has taken and released it.
 async fn release(node: &Node, name: &str) {
-    let Route::Local(local) = node.backend.route() else { panic!("it owns the node") };
+    let local = node.local_for_test();
     let lease = local.core().unwrap().consensus.system_database().leases().get(name).unwrap();
     node.backend
         .command(lease.into_claim(name).release(), node.backend.deadline(None))

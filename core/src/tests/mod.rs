@@ -27,7 +27,6 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::testing::free_address;
 
-use crate::backend::Route;
 use crate::local::LocalNode;
 use crate::{
     Config, Consistency, ErrorKind, Node, ReadOptions, Statement, TransactionMode,
@@ -306,8 +305,7 @@ async fn a_single_node_opens_after_its_timeout() {
 
 impl Node {
     pub(crate) fn local_for_test(&self) -> &LocalNode {
-        let Route::Local(node) = self.backend.route() else { panic!("the handle is a client") };
-        node
+        self.backend.local().expect("the handle is not a client")
     }
 
     pub(crate) fn core_for_test(&self) -> &std::sync::Arc<quorumlite_cluster::ClusterCore> {

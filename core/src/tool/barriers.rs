@@ -10,7 +10,6 @@ use quorumlite_system::Fence;
 pub use quorumlite_vfs::ReplicatedFolders;
 
 use crate::api::node::Node;
-use crate::backend::Route;
 
 /// A node that runs in this process.
 #[derive(Clone)]
@@ -20,7 +19,7 @@ impl OwnedNode {
     /// # Errors
     /// `Config` (`CONFIG_IN_USE`) if another process owns `node`; `Closed`.
     pub fn of(node: &Node) -> Result<OwnedNode> {
-        if let Route::Local(node) = node.backend.route() {
+        if let Some(node) = node.backend.local() {
             return Ok(OwnedNode(node.core()?.clone()));
         }
         let message = format!(

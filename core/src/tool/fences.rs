@@ -13,13 +13,12 @@ pub use quorumlite_system::leases::{ACTIVE_LOCK, BEFORE_LOCK, Fence};
 
 use crate::api::lock::{Lock, LockOptions, MAX_TTL, release_abandoned};
 use crate::api::node::Node;
-use crate::backend::Route;
+use crate::backend::MOVE_PREFIX;
 pub use crate::ipc::protocol::SupervisorView as View;
 use crate::ipc::protocol::subscription_call::Call;
 use crate::ipc::protocol::{SupervisorReport, body_of};
 pub use crate::open::instance::Instance;
 use crate::options::ReadOptions;
-use crate::server::supervisor::MOVE_PREFIX;
 
 /// How long a request to move outlives a command that is killed.
 const MOVE_TTL: Duration = Duration::from_secs(10);
@@ -89,10 +88,5 @@ pub async fn observe(node: &Node, fence: Fence) -> Result<View> {
 }
 
 async fn ask(node: &Node, report: SupervisorReport) -> Result<View> {
-    match node.backend.route() {
-        Route::Local(node) => node.answer_supervisor(report),
-        Route::Remote(node) => {
-            body_of!(SupervisorView, node.look_up(Call::Supervise(report)).await?)
-        }
-    }
+    body_of!(SupervisorView, node.backend.ask(Call::Supervise(report).into()).await?)
 }

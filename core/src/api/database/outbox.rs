@@ -10,6 +10,7 @@ use quorumlite_cluster::proto::OutboxRecord;
 use tokio::sync::oneshot;
 
 use super::Database;
+use crate::backend::Request;
 use crate::ipc::protocol::outbox_call::Call;
 use crate::ipc::protocol::reply::Body;
 use crate::ipc::protocol::{Empty, body_of};
@@ -152,6 +153,6 @@ impl Outbox {
     }
 
     async fn call(&self, call: Call, timeout: Option<Duration>) -> Result<Option<Body>> {
-        self.database.backend.outbox_call(call, timeout).await
+        self.database.backend.ask(Request::Outbox(call, timeout)).await
     }
 }

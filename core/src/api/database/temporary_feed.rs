@@ -7,7 +7,6 @@ use quorumlite_base::error::Result;
 use quorumlite_base::random::random_u64;
 
 use super::Database;
-use crate::backend::Route;
 use crate::ipc::client::RemoteObject;
 use crate::ipc::protocol::admin_call::Call;
 use crate::ipc::protocol::request;
@@ -28,7 +27,7 @@ impl Database {
         boxed(async move {
             let name = format!("changes-{:016x}", random_u64()?);
             let stop = Cancel::child([self.backend.closing()]);
-            if let Route::Remote(node) = self.backend.route() {
+            if let Some(node) = self.backend.client() {
                 let full_name =
                     quorumlite_system::feeds::full_name(&self.backend.sql().database, &name)?;
                 let register = request::Body::from(Call::TemporaryFeed(full_name));

@@ -205,6 +205,7 @@ impl Database {
     ///
     /// # Errors
     /// `Closed`, `Forbidden`, or `Config` for an invalid key. Nothing was sent then.
+    #[doc(hidden)]
     pub fn execute_each(
         &self,
         writes: Vec<(Statement, Option<String>)>,

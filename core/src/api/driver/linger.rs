@@ -21,7 +21,6 @@ use quorumlite_cluster::config::Config;
 
 use super::url::apply_url;
 use crate::api::node::Node;
-use crate::backend::Opened;
 use crate::local::LocalNode;
 
 /// How long a handle stays open without users.
@@ -117,7 +116,7 @@ impl SharedNode {
         if has_forked && entry.pid != std::process::id() {
             return None;
         }
-        let is_owner = entry.owned().is_some();
+        let is_owner = entry.node.backend.kept_open().is_some();
         let prevents_deletion = cfg!(windows) && is_owner;
         let lingers = entry.lock_id.is_some() && entry.is_healthy() && !prevents_deletion;
         {
@@ -164,19 +163,12 @@ impl Entry {
         entry
     }
 
-    fn owned(&self) -> Option<&LocalNode> {
-        match &self.node.backend.opened {
-            Opened::Local(node) => Some(node),
-            Opened::Remote(node) => node.owned(),
-        }
-    }
-
     fn is_healthy(&self) -> bool {
         let is_running =
             |node: &LocalNode| node.core().is_ok_and(|c| c.replica.stopped().is_none());
         self.node.backend.check_open().is_ok()
-            && !matches!(&self.node.backend.opened, Opened::Remote(node) if node.is_detached())
-            && self.owned().is_none_or(is_running)
+            && !self.node.backend.is_detached()
+            && self.node.backend.kept_open().is_none_or(is_running)
     }
 
     /// The owner keeps the lock file open, so a new directory cannot have a file with the same ID.

@@ -5,16 +5,14 @@ use std::time::Duration;
 
 use quorumlite_base::changes::FeedOptions;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::status::FeedInfo;
 use quorumlite_cluster::webhook;
 use quorumlite_system::feeds;
-use quorumlite_system::feeds::FeedState;
 
-use crate::backend::{Backend, Route};
+use crate::backend::Backend;
 use crate::ipc::protocol::subscription_call::Call;
 use crate::ipc::protocol::{Empty, FeedId, body_of};
-use crate::local::LocalNode;
 
 /// How long copying the existing rows may take.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -54,38 +52,10 @@ pub(crate) async fn list(node: &Backend) -> Result<Vec<FeedInfo>> {
 }
 
 pub(crate) async fn list_all(node: &Backend) -> Result<Vec<FeedInfo>> {
-    match node.route() {
-        Route::Local(local) => {
-            node.catch_up_at(None).await?;
-            Ok(local.core()?.reporter.feeds())
-        }
-        Route::Remote(node) => {
-            body_of!(Records, node.look_up(Call::Feeds(Empty {})).await?)?.parse()
-        }
-    }
-}
-
-/// Finds the feed `name`, even if another node has only just created it.
-pub(super) async fn find(backend: &Backend, node: &LocalNode, name: &str) -> Result<FeedState> {
-    // At `acknowledged`, every consumer would take a read lease and so slow down all writes.
-    backend.catch_up_at(Some(Consistency::Linearizable)).await?;
-    let states = node.core()?.consensus.system_database().watch_feeds();
-    let found = states.borrow().iter().find(|feed| feed.name == name).cloned();
-    found.ok_or_else(|| feeds::unknown(name))
+    body_of!(Records, node.ask(Call::Feeds(Empty {}).into()).await?)?.parse()
 }
 
 pub(crate) async fn find_without_webhook(backend: &Backend, name: &str) -> Result<FeedId> {
-    let node = match backend.route() {
-        Route::Local(node) => node,
-        Route::Remote(node) => {
-            let start = body_of!(Number, node.look_up(Call::FindFeed(name.to_owned())).await?)?;
-            return Ok(FeedId { name: name.to_owned(), start });
-        }
-    };
-    let feed = find(backend, node, name).await?;
-    if feed.webhook.is_some() {
-        let message = format!("the feed {name:?} is consumed by its webhook: create another feed");
-        return Err(Error::new(ErrorCode::ConfigFeed, message));
-    }
-    Ok(FeedId { name: feed.name, start: feed.start })
+    let start = body_of!(Number, backend.ask(Call::FindFeed(name.to_owned()).into()).await?)?;
+    Ok(FeedId { name: name.to_owned(), start })
 }

@@ -90,7 +90,7 @@ impl Feed {
         // Try before returning, so that the consumer that opens first is the active one.
         let options = LockOptions { ttl: Some(LOCK_TTL), timeout: None };
         let lock = try_lock(&node, &feeds::lock_name(&name), options).await?;
-        let feed = FeedSource::new(&node, id)?;
+        let feed = FeedSource { node: node.clone(), id };
         let lock = lock.map(|lock| renewed_while_busy(lock, &feed));
         let token = lock.as_ref().map(|lock| lock.token());
         let (batches, receiver) = mpsc::channel(1);

@@ -17,16 +17,17 @@ use quorumlite_base::error::{Effect, Error, Result};
 use quorumlite_system::feeds;
 use tokio::sync::mpsc;
 
-use super::reader::RETRY_DELAY;
 use super::source::FeedSource;
 use crate::api::lock::{Lock, LockOptions, Queues, lock, wait_until_free};
-use crate::backend::{Backend, Route};
+use crate::backend::Backend;
 
 /// A standby takes over at most this long after the active consumer has died.
 pub(super) const LOCK_TTL: Duration = Duration::from_secs(10);
 /// How long a standby waits for the active consumer to renew its lease, once there are records. It
 /// is longer than the interval of renewals.
 const RENEWAL_TIME: Duration = Duration::from_secs(3);
+/// The delay before requesting the lock again after an error.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Consecutive commits, which may be delivered only while `lock` is held.
 pub(super) struct Batch {
@@ -80,9 +81,7 @@ impl Fetcher {
     async fn acquire(&self) -> Result<Lock> {
         let name = feeds::lock_name(self.feed.name());
         loop {
-            if let Route::Local(node) = self.node.route() {
-                node.core()?.replica.check_running()?;
-            }
+            self.node.check_running()?;
             self.feed.lag(true).await?;
             wait_until_free(&self.node, &name, RENEWAL_TIME).await?;
             if self.feed.lag(false).await? == 0 {

@@ -1,4 +1,4 @@
-//! [`FeedSource`]: reads a feed from this process's replica, or through the node's owner.
+//! [`FeedSource`]: a consumer's requests about its feed.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -6,72 +6,44 @@ use std::time::Duration;
 use quorumlite_base::changes::Commit;
 use quorumlite_base::error::Result;
 
-use super::reader::{self, FeedReader};
-use crate::backend::{Backend, Route};
-use crate::ipc::client::RemoteNode;
+use crate::backend::{Backend, FeedReader, Request};
 use crate::ipc::protocol::subscription_call::Call;
 use crate::ipc::protocol::{FeedId, FeedLag, FetchFeed, ReadFeed, body_of, unexpected};
 
-/// The owner keeps no state for a remote source, so a takeover does not affect it.
+/// The node keeps no state for a source, so a takeover does not affect it.
 #[derive(Clone)]
-pub(super) enum FeedSource {
-    Local(FeedReader),
-    Remote(RemoteNode, FeedId),
+pub(super) struct FeedSource {
+    pub(super) node: Backend,
+    pub(super) id: FeedId,
 }
 
 impl FeedSource {
-    pub(super) fn new(node: &Backend, id: FeedId) -> Result<FeedSource> {
-        Ok(match node.route() {
-            Route::Local(node) => FeedSource::Local(FeedReader::new(node, id)?),
-            Route::Remote(node) => FeedSource::Remote(node.clone(), id),
-        })
-    }
-
     pub(super) fn name(&self) -> &str {
-        match self {
-            FeedSource::Local(FeedReader { id, .. }) | FeedSource::Remote(_, id) => &id.name,
-        }
+        &self.id.name
     }
 
     /// Fails if the feed was dropped or is lost. A client learns that from [`FeedSource::ended`].
     pub(super) fn check(&self) -> Result<()> {
-        match self {
-            FeedSource::Local(reader) => reader.positions().map(drop),
-            FeedSource::Remote(..) => Ok(()),
-        }
+        let Some(node) = self.node.local() else { return Ok(()) };
+        FeedReader::new(node, self.id.clone())?.positions().map(drop)
     }
 
-    /// See [`FeedReader::ended`].
+    /// Waits until the feed is dropped or lost, or the node stops.
     pub(super) async fn ended(self) -> Result<Infallible> {
-        match self {
-            FeedSource::Local(reader) => reader.ended().await,
-            FeedSource::Remote(node, id) => {
-                node.long_poll(Call::FeedEnded(id), None).await?;
-                Err(unexpected())
-            }
-        }
+        self.node.send(Call::FeedEnded(self.id.clone()).into()).await?;
+        Err(unexpected())
     }
 
-    /// See [`FeedReader::lag`].
+    /// The number of unacknowledged records. If it should `wait`, this returns once there are any.
     pub(super) async fn lag(&self, wait: bool) -> Result<u64> {
-        match self.clone() {
-            FeedSource::Local(reader) => reader.lag(wait).await,
-            FeedSource::Remote(node, id) => {
-                let call = Call::FeedLag(FeedLag { feed: Some(id), wait });
-                body_of!(Number, node.long_poll(call, None).await?)
-            }
-        }
+        let call = Call::FeedLag(FeedLag { feed: Some(self.id.clone()), wait });
+        body_of!(Number, self.node.ask(call.into()).await?)
     }
 
-    /// See [`FeedReader::fetch`].
+    /// Waits for unacknowledged commits after `after`, for the consumer with this fencing token.
     pub(super) async fn fetch(&self, token: u64, after: u64) -> Result<Vec<Commit>> {
-        match self.clone() {
-            FeedSource::Local(reader) => reader.fetch(token, after).await,
-            FeedSource::Remote(node, id) => {
-                let call = Call::FetchFeed(FetchFeed { feed: Some(id), token, after });
-                body_of!(Commits, node.long_poll(call, None).await?)?.into_vec()
-            }
-        }
+        let call = Call::FetchFeed(FetchFeed { feed: Some(self.id.clone()), token, after });
+        self.node.send(call.into()).await?.into_commits()
     }
 }
 
@@ -82,11 +54,6 @@ pub(crate) async fn read(
     after: Option<u64>,
     timeout: Option<Duration>,
 ) -> Result<Vec<Commit>> {
-    match node.route() {
-        Route::Local(local) => reader::read(node, local, &name, after, timeout).await,
-        Route::Remote(node) => {
-            let call = Call::ReadFeed(ReadFeed { name, after });
-            body_of!(Commits, node.long_poll(call, timeout).await?)?.into_vec()
-        }
-    }
+    let call = Call::ReadFeed(ReadFeed { name, after });
+    node.send(Request::Subscription(call, timeout)).await?.into_commits()
 }

@@ -53,7 +53,7 @@ impl BoundServer {
     /// Serves with a new handle to `node`, until `core` shuts down or the token is cancelled.
     pub(crate) fn start(self, core: &ClusterCore, node: &LocalNode) -> CancellationToken {
         let BoundServer { listener, server, url, .. } = self;
-        let node = Node::on(Backend::local(node.another_weak()).with(|sql| {
+        let node = Node::on(Backend::direct(node.another_weak()).with(|sql| {
             sql.origin = Origin::Http;
             // Each request for SQL has its own level. Lists must also work during an outage.
             sql.consistency = Some(Consistency::Session);

@@ -9,7 +9,6 @@ use tokio_util::sync::DropGuard;
 
 use super::{BoundServer, HttpOptions};
 use crate::api::node::Node;
-use crate::backend::Route;
 use crate::ipc::client::RemoteObject;
 use crate::ipc::protocol::admin_call::Call;
 use crate::ipc::protocol::body_of;
@@ -57,10 +56,10 @@ impl Node {
     #[doc(hidden)]
     pub fn console(&self, port: u16) -> impl Future<Output = Result<Console>> + Send {
         boxed(async move {
-            let (reply, link) = match self.backend.route() {
-                Route::Local(node) => return Console::start(node, port).await,
-                Route::Remote(node) => node.call(Call::Console(port.into()).into(), None).await?,
+            let Some(client) = self.backend.client() else {
+                return Console::start(self.backend.local().ok_or_else(Error::closed)?, port).await;
             };
+            let (reply, link) = client.call(Call::Console(port.into()).into(), None).await?;
             let server = Server::Remote(link.object(reply.created));
             Ok(Console { url: body_of!(Text, reply.body)?, server })
         })

@@ -11,9 +11,9 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_system::leases::Claim;
 
 use super::held::Lock;
-use super::keeper::{AcquireResult, CLIENT_INCARNATION, take};
-use super::watch::{LeaseWatcher, check_name};
-use crate::backend::{Backend, Route};
+use super::keeper::{AcquireResult, take};
+use super::watch::check_name;
+use crate::backend::Backend;
 use crate::ipc::protocol::subscription_call::Call;
 use crate::ipc::protocol::{WaitUntilFree, to_micros};
 
@@ -96,21 +96,7 @@ pub(crate) async fn try_lock(
 /// Releases the lock `name` if an earlier run of this node holds it. That run has ended, because
 /// this one has its data directory. Its clients may still be running, and keep their locks.
 pub(crate) async fn release_abandoned(backend: &Backend, name: &str) -> Result<()> {
-    let node = match backend.route() {
-        Route::Local(node) => node,
-        Route::Remote(node) => {
-            return node.look_up(Call::ReleaseAbandoned(name.to_owned())).await.map(drop);
-        }
-    };
-    let replica = &node.core()?.replica;
-    let lease = LeaseWatcher::new(node, name)?.now().await?;
-    if let Some(claim) = lease.map(|lease| lease.into_claim(name))
-        && claim.node_id == replica.node_id()
-        && ![replica.incarnation, CLIENT_INCARNATION].contains(&(claim.holder as u16))
-    {
-        backend.command(claim.release(), backend.deadline(None)).await?;
-    }
-    Ok(())
+    backend.send(Call::ReleaseAbandoned(name.to_owned()).into()).await.map(drop)
 }
 
 async fn request_lock(
@@ -133,10 +119,7 @@ fn claim(node: &Backend, name: &str, options: &LockOptions) -> Result<Claim> {
         let message = format!("the ttl of a lock must be between 0.1 s and one day, not {ttl:?}");
         return Err(Error::invalid(message));
     }
-    let incarnation = match node.route() {
-        Route::Local(node) => node.core()?.replica.incarnation,
-        Route::Remote(_) => CLIENT_INCARNATION,
-    };
+    let incarnation = node.node().incarnation()?;
     Ok(Claim {
         name: name.to_owned(),
         // `release_abandoned` reads the low bits.
@@ -148,32 +131,8 @@ fn claim(node: &Backend, name: &str, options: &LockOptions) -> Result<Claim> {
 
 /// Waits until the node's replica shows the lock as released, or not renewed within `left`.
 pub(crate) async fn wait_until_free(node: &Backend, name: &str, left: Duration) -> Result<()> {
-    let node = match node.route() {
-        Route::Local(node) => node,
-        Route::Remote(node) => {
-            let call = WaitUntilFree { name: name.to_owned(), left_us: to_micros(left) };
-            let link = node.link(env::now() + env::FOREVER).await?;
-            return tokio::select! {
-                biased;
-                // A new owner would wait for all of `left` again, so request the lock instead.
-                () = link.ended() => Ok(()),
-                free = node.long_poll(Call::WaitUntilFree(call), None) => free.map(drop),
-            };
-        }
-    };
-    let mut expires_at = env::now() + left;
-    let mut watcher = LeaseWatcher::new(node, name)?;
-    let Some(mut known) = watcher.now().await? else { return Ok(()) };
-    loop {
-        watcher.wait(expires_at).await?;
-        let Some(lease) = watcher.now().await? else { return Ok(()) };
-        if lease != known {
-            expires_at = env::now() + Duration::from_micros(lease.ttl_us.cast_unsigned());
-            known = lease;
-        } else if env::now() >= expires_at {
-            return Ok(());
-        }
-    }
+    let call = WaitUntilFree { name: name.to_owned(), left_us: to_micros(left) };
+    node.send(Call::WaitUntilFree(call).into()).await.map(drop)
 }
 
 const HELD: &str = "another caller holds it or is waiting for it; increase the timeout";

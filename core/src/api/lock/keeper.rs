@@ -13,10 +13,8 @@ use quorumlite_system::leases::{Claim, ClaimResult};
 use tokio::sync::oneshot;
 
 use super::held::{BootInstant, LeaseState, Lock};
-use crate::backend::{Backend, Opened, Route};
+use crate::backend::{Backend, Request};
 
-/// The low 16 bits of a client's holder IDs. No run of a node has this incarnation.
-pub(super) const CLIENT_INCARNATION: u16 = 0;
 /// The delay before retrying a failed renewal.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
@@ -129,26 +127,14 @@ impl RenewalTask {
         }
     }
 
-    /// A client's claim still uses the socket after a takeover, because both sides track it.
-    fn route(&self) -> Route<'_> {
-        match &self.node.opened {
-            Opened::Remote(node) if self.claim.holder as u16 == CLIENT_INCARNATION => {
-                Route::Remote(node)
-            }
-            _ => self.node.route(),
-        }
-    }
-
     fn send(
         &self,
         action: Action,
         deadline: Instant,
     ) -> impl Future<Output = Result<ClaimResult>> + Send {
         boxed(async move {
-            let results = match self.route() {
-                Route::Local(node) => node.command(action, Caller::default(), deadline).await?,
-                Route::Remote(node) => node.command(action, deadline).await?,
-            };
+            let command = Request::Command { action, caller: Caller::default(), deadline };
+            let results = self.node.send(command).await?.into_outcome()?;
             let answer = results.last().and_then(|result| ClaimResult::of(&result.rows));
             answer.ok_or_else(|| {
                 Error::new(ErrorCode::MalformedMessage, "the lock request returned no result")

@@ -16,7 +16,7 @@ use std::ops::Deref;
 use quorumlite_base::error::Result;
 
 use crate::api::database::Database;
-use crate::backend::{Backend, Opened, Route};
+use crate::backend::Backend;
 use crate::local::LocalNode;
 
 /// A member of a cluster, or a standalone database. Create one with [`Node::open`].
@@ -57,7 +57,7 @@ impl Database {
 
 impl Node {
     pub(crate) fn new(local: LocalNode) -> Node {
-        Node::on(Backend::local(local))
+        Node::on(Backend::direct(local))
     }
 
     pub(crate) fn on(backend: Backend) -> Node {
@@ -67,7 +67,7 @@ impl Node {
     /// Whether this process owns the node. Otherwise the handle is a client of the process that
     /// does. A takeover can change this to true, and nothing changes it back.
     pub fn is_owner(&self) -> bool {
-        matches!(self.backend.route(), Route::Local(_))
+        self.backend.local().is_some()
     }
 
     /// Whether [`Node::close`] or [`Node::sign_out`] has closed this handle.
@@ -96,9 +96,6 @@ impl Node {
 
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match &self.backend.opened {
-            Opened::Local(node) => node.fmt(f),
-            Opened::Remote(node) => node.fmt(f),
-        }
+        std::fmt::Debug::fmt(self.backend.node(), f)
     }
 }

@@ -8,7 +8,6 @@ use quorumlite_base::events::EventStream;
 use quorumlite_base::status::{Member, Status};
 
 use crate::api::node::Node;
-use crate::backend::Route;
 use crate::backend::statement_hook::StatementEvent;
 use crate::ipc::protocol::admin_call::Call;
 use crate::ipc::protocol::{Empty, body_of};
@@ -21,10 +20,9 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn restored(&self) -> Result<Option<crate::Restored>> {
-        match self.backend.route() {
-            Route::Local(node) => Ok(node.core()?.restored().cloned()),
-            Route::Remote(node) => node.check_open().map(|()| None),
-        }
+        self.backend.check_open()?;
+        let Some(node) = self.backend.local() else { return Ok(None) };
+        Ok(node.core()?.restored().cloned())
     }
 
     /// This node's view of itself and its cluster. Never waits for the network or the disk.
@@ -44,10 +42,7 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn status(&self) -> Result<Status> {
-        match self.backend.route() {
-            Route::Local(node) => Ok(node.core()?.reporter.status()),
-            Route::Remote(node) => node.status(),
-        }
+        self.backend.node().status()
     }
 
     /// Lists the members, contacting each for its reachability and applied index. Each also makes a
@@ -82,10 +77,7 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn events(&self) -> Result<EventStream> {
-        match self.backend.route() {
-            Route::Local(node) => Ok(node.core()?.observer.subscribe(self.backend.closing())),
-            Route::Remote(node) => node.events(),
-        }
+        self.backend.node().events(&self.backend)
     }
 
     /// This node's metrics in the Prometheus text format: the numbers of [`Node::status`], and
@@ -98,10 +90,7 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn metrics_text(&self) -> Result<String> {
-        match self.backend.route() {
-            Route::Local(node) => Ok(node.core()?.reporter.metrics_text()),
-            Route::Remote(node) => node.metrics_text(),
-        }
+        self.backend.node().metrics_text()
     }
 
     /// Calls `hook` after each statement, batch, script and commit of this handle, its databases,
@@ -124,7 +113,7 @@ impl Node {
     /// Adds a password that the HTTP server did not accept to the metrics.
     #[doc(hidden)]
     pub fn count_wrong_password(&self, is_limited: bool) {
-        if let Route::Local(node) = self.backend.route()
+        if let Some(node) = self.backend.local()
             && let Ok(core) = node.core()
         {
             core.counters().wrong_password(is_limited);

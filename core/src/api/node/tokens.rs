@@ -10,7 +10,6 @@ use quorumlite_base::token::{Rights, TokenInfo};
 use quorumlite_cluster::{check_no_pending_writes, sign_out};
 
 use super::Node;
-use crate::backend::Route;
 use crate::ipc::protocol::admin_call::Call;
 use crate::ipc::protocol::admin_command::Command;
 use crate::ipc::protocol::{Empty, IssueToken, body_of, to_micros};
@@ -75,14 +74,7 @@ impl Node {
     /// `Config` if the token has another name (`CONFIG_TOKEN_NAME`), is damaged, or if the node was
     /// opened without one (`CONFIG_INVALID`). `Forbidden` if it is of another cluster.
     pub fn set_token(&self, token: &str) -> impl Future<Output = Result<()>> + Send {
-        let token = token.to_owned();
-        boxed(async move {
-            self.admin(Command::SetToken(token.clone()), None).await?;
-            if let Route::Remote(node) = self.backend.route() {
-                *node.attachment().token.lock() = Some(token);
-            }
-            Ok(())
-        })
+        self.admin(Command::SetToken(token.to_owned()), None)
     }
 
     /// Closes this dial-out replica, and removes its databases and its outbox from the device. No
@@ -100,11 +92,8 @@ impl Node {
                 let message = "sign_out is only for dial-out replicas: a member calls leave";
                 return Err(Error::invalid(message));
             }
-            let core = match self.backend.route() {
-                Route::Local(node) => Some(node.core()?).filter(|core| core.handles() <= 1),
-                Route::Remote(_) => None,
-            };
-            let core = core.ok_or_else(|| {
+            let core = self.backend.local().map(|node| node.core()).transpose()?;
+            let core = core.filter(|core| core.handles() <= 1).ok_or_else(|| {
                 let message = "the node has other handles, connections or processes: close them \
                                before you sign out";
                 Error::new(ErrorCode::ConfigInUse, message)

@@ -12,4 +12,4 @@ mod tables;
 pub(crate) use dispatcher::LazyDispatcher;
 pub use handle::Watch;
 pub use tables::WrittenTables;
-pub(crate) use tables::{find_written, written_tables};
+pub(crate) use tables::written_tables;

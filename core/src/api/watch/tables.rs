@@ -5,22 +5,17 @@
 //! without losing a change.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env;
-use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::error::Result;
 use quorumlite_cluster::WritePosition;
 
-use crate::backend::{Backend, Route};
+use crate::backend::Backend;
 use crate::ipc::protocol::subscription_call::Call;
 use crate::ipc::protocol::{FindWritten, Names, Written, body_of};
 use crate::options::ReadOptions;
 
 const ALL_TABLES: &str = "SELECT lower(name) FROM sqlite_schema WHERE type = 'table'";
-/// The pause while the database cannot be read, for example during its repair.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The tables that any node has written in a range of the log, or this device in its outbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,41 +68,7 @@ pub(super) async fn written_after(
         outbox_version: after.unwrap_or_default().outbox_version,
         wait: wait && after.is_some(),
     };
-    let Written { index, outbox_version, tables } =
-        node.closing().unless(boxed(find_written(node, find))).await?;
+    let body = node.closing().unless(node.ask(Call::WrittenTables(find).into())).await?;
+    let Written { index, outbox_version, tables } = body_of!(WrittenTables, body)?;
     Ok((WritePosition { index, outbox_version }, tables))
-}
-
-/// If it waits, it fails only for good.
-pub(crate) async fn find_written(node: &Backend, find: FindWritten) -> Result<Written> {
-    let core = match node.route() {
-        Route::Local(node) => node.core()?,
-        Route::Remote(node) => {
-            let wait = (!find.wait).then_some(Duration::ZERO);
-            return body_of!(WrittenTables, node.long_poll(Call::WrittenTables(find), wait).await?);
-        }
-    };
-    let after =
-        find.after.map(|index| WritePosition { index, outbox_version: find.outbox_version });
-    loop {
-        let found = tokio::select! {
-            biased;
-            cause = core.consensus.stopped() => return Err(cause),
-            found = core.databases.written_tables(&find.database, after, find.wait) => found,
-        };
-        match found {
-            Ok((WritePosition { index, outbox_version }, tables)) => {
-                return Ok(Written {
-                    index,
-                    outbox_version,
-                    tables: tables.map(|tables| Names { names: tables.into_iter().collect() }),
-                });
-            }
-            Err(error) if error.kind() == ErrorKind::Closed => {
-                return Err(core.replica.stopped().unwrap_or(error));
-            }
-            Err(error) if !find.wait => return Err(error),
-            Err(_) => env::sleep(RETRY_DELAY).await,
-        }
-    }
 }

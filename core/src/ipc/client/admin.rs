@@ -36,8 +36,8 @@ impl RemoteNode {
         body: request::Body,
         timeout: Option<Duration>,
     ) -> Result<Option<reply::Body>> {
-        self.check_open()?;
-        let deadline = env::now() + self.timeout(timeout);
+        self.handle().check_open()?;
+        let deadline = env::now() + self.handle().timeout(timeout);
         let mut link = self.link(deadline).await?;
         loop {
             let remaining = timeout.map(|_| deadline.saturating_duration_since(env::now()));

@@ -21,7 +21,7 @@ use crate::local::LocalNode;
 /// Creates a client's links, and holds what each new owner must learn about the client.
 pub(crate) struct Dialer {
     dir: PathBuf,
-    pub(super) timeout: Duration,
+    timeout: Duration,
     pub(super) request_ids: Arc<RequestIds>,
     pub(crate) claims: ClaimSet,
     keeps_open: bool,

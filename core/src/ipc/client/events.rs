@@ -17,9 +17,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl RemoteNode {
     pub(crate) fn events(&self) -> Result<EventStream> {
-        self.check_open()?;
+        self.handle().check_open()?;
         let events = Events::default();
-        let stop = Cancel::child([self.closing()]);
+        let stop = Cancel::child([&self.handle().closing]);
         let stream = events.subscribe(Vec::new(), &stop).with_producer(&stop);
         // Subscribe before returning, so that the events of the caller's next call are included.
         let link = self.last_link();
@@ -55,7 +55,7 @@ impl RemoteNode {
                 }
             }
         };
-        self.runtime().spawn(async move {
+        self.handle().runtime.spawn(async move {
             _ = stop.unless(repeat).await;
             stop.cancel();
         });

@@ -1,29 +1,23 @@
-//! [`RemoteNode`]: the state of one handle that was opened as a client.
+//! [`RemoteNode`]: what a handle that was opened as a client has in place of a node.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::Result;
 use quorumlite_cluster::config::Config;
 use quorumlite_pages::{ClosableMemory, MemoryGuard, SharedMemory};
 use quorumlite_sqlite::Pool;
 use quorumlite_vfs::Mount;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::attachment::{Attachment, Dialer};
 use super::link::{CallError, Link};
 use super::status_cache::StatusCache;
-use crate::handle::write_queue::WriteQueues;
+use crate::handle::Handle;
 use crate::ipc::protocol::{Reply, request};
 use crate::local::LocalNode;
 
-/// How long closing waits for writes in flight.
-const WRITES_WAIT: Duration = Duration::from_secs(2);
 /// A call without a timeout of its own that has run this long gets a new deadline when its owner
 /// ends.
 const LONG_CALL: Duration = Duration::from_secs(1);
@@ -31,23 +25,17 @@ const LONG_CALL: Duration = Duration::from_secs(1);
 /// Clones close together. Dropping the last one closes the handle in the background.
 #[derive(Clone)]
 pub(crate) struct RemoteNode {
-    handle: Arc<Handle>,
+    inner: Arc<Inner>,
 }
 
-struct Handle {
+struct Inner {
+    handle: Handle,
     attachment: Arc<Attachment>,
     /// With `Config::through_socket`, the handle that keeps the owner open.
     host: Option<LocalNode>,
     pool: Arc<Pool>,
     memory: Arc<ClosableMemory>,
-    queue: Arc<WriteQueues>,
     status_cache: StatusCache,
-    closed: AtomicBool,
-    closing: Cancel,
-    /// Cancelled when closing has finished.
-    ended: CancellationToken,
-    writes: TaskTracker,
-    runtime: env::Spawner,
 }
 
 impl RemoteNode {
@@ -57,55 +45,54 @@ impl RemoteNode {
         config: &Config,
     ) -> Result<RemoteNode> {
         let dir = config.dir();
-        let handle = Handle {
+        let inner = Inner {
+            handle: Handle::new(config.timeout),
             attachment,
             host,
             memory: ClosableMemory::new(SharedMemory::open(dir)?).into(),
             pool: Pool::new(Mount::open(dir)?, config.max_cache_bytes),
-            queue: Arc::default(),
             status_cache: StatusCache::default(),
-            closed: AtomicBool::new(false),
-            closing: Cancel::new(),
-            ended: CancellationToken::new(),
-            writes: TaskTracker::new(),
-            runtime: env::Spawner::current(),
         };
-        Ok(RemoteNode { handle: Arc::new(handle) })
+        Ok(RemoteNode { inner: Arc::new(inner) })
     }
 
-    /// The node in this process that the handle keeps open, if any.
-    pub(crate) fn owned(&self) -> Option<&LocalNode> {
-        self.promoted().or(self.handle.host.as_ref())
+    pub(crate) fn handle(&self) -> &Handle {
+        &self.inner.handle
+    }
+
+    /// With `Config::through_socket`, the owner, which this handle keeps open.
+    pub(crate) fn host(&self) -> Option<&LocalNode> {
+        self.inner.host.as_ref()
     }
 
     /// Whether the handle will never connect again.
     pub(crate) fn is_detached(&self) -> bool {
-        self.handle.attachment.stop.is_cancelled()
+        self.inner.attachment.stop.is_cancelled()
     }
 
     pub(crate) fn status_cache(&self) -> &StatusCache {
-        &self.handle.status_cache
+        &self.inner.status_cache
     }
 
     /// The local handle, once this process has taken over.
     pub(crate) fn promoted(&self) -> Option<&LocalNode> {
-        self.handle.attachment.dialer.promoted()
+        self.inner.attachment.dialer.promoted()
     }
 
     /// The newest link, which may have ended.
     pub(crate) fn last_link(&self) -> Link {
-        self.handle.attachment.last_link()
+        self.inner.attachment.last_link()
     }
 
     /// Waits for a link that has not ended. It works until closing has finished, and after a
     /// takeover by this process. Any error other than `Timeout` is permanent.
     pub(crate) async fn link(&self, deadline: Instant) -> Result<Link> {
-        self.handle.attachment.link(deadline).await
+        self.inner.attachment.link(deadline).await
     }
 
     /// Waits until `old` has ended, and then as [`RemoteNode::link`].
     pub(crate) async fn next_link(&self, old: &Link, deadline: Instant) -> Result<Link> {
-        self.handle.attachment.next_link(old, deadline).await
+        self.inner.attachment.next_link(old, deadline).await
     }
 
     /// Sends a call that is safe to repeat, to each owner in turn, until the handle starts closing.
@@ -115,9 +102,9 @@ impl RemoteNode {
         body: request::Body,
         timeout: Option<Duration>,
     ) -> Boxed<'_, Result<(Reply, Link)>> {
-        boxed(self.closing().unless(async move {
+        boxed(self.handle().closing.unless(async move {
             let started = env::now();
-            let mut deadline = started + self.timeout(timeout);
+            let mut deadline = started + self.handle().timeout(timeout);
             let mut link = self.link(deadline).await?;
             loop {
                 let sent = env::now();
@@ -131,10 +118,12 @@ impl RemoteNode {
                     Err(CallError::Unresponsive(e) | CallError::Rejected(e)) => return Err(e),
                     Err(CallError::NotStarted | CallError::Lost) => {}
                 }
-                if timeout.is_none() && env::since(sent) >= LONG_CALL.min(self.timeout(None)) {
-                    deadline = env::now() + self.timeout(None);
+                if timeout.is_none()
+                    && env::since(sent) >= LONG_CALL.min(self.handle().timeout(None))
+                {
+                    deadline = env::now() + self.handle().timeout(None);
                 } else if env::now() >= deadline {
-                    return Err(self.handle.attachment.no_owner());
+                    return Err(self.inner.attachment.no_owner());
                 }
                 link = boxed(self.next_link(&link, deadline)).await?;
             }
@@ -143,81 +132,47 @@ impl RemoteNode {
 
     /// The source of links, for tasks that must not keep the handle open.
     pub(crate) fn attachment(&self) -> Arc<Attachment> {
-        self.handle.attachment.clone()
+        self.inner.attachment.clone()
     }
 
     pub(crate) fn pool(&self) -> &Arc<Pool> {
-        &self.handle.pool
+        &self.inner.pool
     }
 
     /// The memory that each owner in turn shares with its clients.
     pub(crate) fn shared(&self) -> MemoryGuard {
-        self.handle.memory.get()
-    }
-
-    pub(crate) fn check_open(&self) -> Result<()> {
-        if self.handle.closed.load(Ordering::Acquire) { Err(Error::closed()) } else { Ok(()) }
-    }
-
-    pub(crate) fn closing(&self) -> &Cancel {
-        &self.handle.closing
-    }
-
-    pub(crate) fn writes(&self) -> &TaskTracker {
-        &self.handle.writes
+        self.inner.memory.get()
     }
 
     pub(crate) fn dialer(&self) -> &Dialer {
-        &self.handle.attachment.dialer
-    }
-
-    pub(crate) fn queue(&self) -> &Arc<WriteQueues> {
-        &self.handle.queue
-    }
-
-    pub(crate) fn runtime(&self) -> &env::Spawner {
-        &self.handle.runtime
-    }
-
-    pub(crate) fn timeout(&self, timeout: Option<Duration>) -> Duration {
-        timeout.unwrap_or(self.handle.attachment.dialer.timeout).min(env::FOREVER)
+        &self.inner.attachment.dialer
     }
 
     /// Drains the queue and the writes, then closes the link, then the promoted handle.
     pub(crate) fn close(&self) -> Boxed<'static, Result<()>> {
-        let handle = self.handle.clone();
+        let inner = self.inner.clone();
         boxed(async move {
-            handle.start_closing();
-            handle.ended.cancelled().await;
-            handle.queue.take_loss().map_or(Ok(()), Err)
+            inner.start_closing();
+            inner.handle.closed().await
         })
     }
 }
 
-impl Handle {
+impl Inner {
     fn start_closing(&self) {
-        if self.closed.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        // Also fires if the runtime drops the task.
-        let ended = self.ended.clone().drop_guard();
+        let Some(ended) = self.handle.begin_closing() else { return };
         let attachment = self.attachment.clone();
         let host = self.host.clone();
-        let queue = self.queue.clone();
-        let writes = self.writes.clone();
+        let drain = self.handle.drain();
         let memory = self.memory.clone();
-        self.closing.close();
+        self.handle.closing.close();
         self.pool.close();
         if let Some(promoted) = attachment.dialer.promoted() {
-            promoted.closing().close();
+            promoted.handle().closing.close();
         }
-        self.runtime.spawn(async move {
+        self.handle.runtime.spawn(async move {
             // The takeover task still runs, in case these writes need a new owner.
-            queue.close().await;
-            writes.close();
-            if env::timeout(WRITES_WAIT, writes.wait()).await.is_err() {
-                tracing::warn!("timed out waiting for running calls while closing");
-            }
+            drain.await;
             attachment.close().await;
             if let Some(local) = attachment.dialer.promoted().cloned().or(host) {
                 // Closing can fail only if writes are queued, and its own queue is unused.
@@ -229,7 +184,7 @@ impl Handle {
     }
 }
 
-impl Drop for Handle {
+impl Drop for Inner {
     fn drop(&mut self) {
         self.start_closing();
     }

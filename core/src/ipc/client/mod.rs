@@ -9,10 +9,8 @@ mod events;
 mod handle;
 mod handshake;
 mod link;
-mod reads;
 mod status;
 mod status_cache;
-mod subscriptions;
 mod writes;
 
 pub(crate) use attachment::{Attachment, Dialer};

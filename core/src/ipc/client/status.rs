@@ -38,7 +38,7 @@ impl RemoteNode {
 
     /// Stores the answer to `call`. If there is none in time, refreshes in the background.
     fn update_cache(&self, call: Call) -> Result<()> {
-        self.check_open()?;
+        self.handle().check_open()?;
         let cache = self.status_cache();
         let reply = self.last_link().call_blocking(&call.into());
         let is_fresh = reply.is_some_and(|reply| cache.store(reply.body).is_ok());
@@ -46,7 +46,7 @@ impl RemoteNode {
             return Ok(());
         }
         let node = self.clone();
-        self.runtime().spawn(async move {
+        self.handle().runtime.spawn(async move {
             let refreshed = node.refresh_status().await;
             let cache = node.status_cache();
             if let Err(error) = refreshed

@@ -3,18 +3,16 @@
 
 use std::time::Instant;
 
-use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_cluster::codec::{statement_to_proto, step_to_proto};
-use quorumlite_cluster::{RequestId, Write, check_size, group_from_proto, proto};
+use quorumlite_cluster::{ExternalId, RequestId, Write, check_size, group_from_proto, proto};
 use quorumlite_consensus::stopped_maybe_applied;
-use quorumlite_system::proto::{Command, Receipt};
+use quorumlite_system::proto::{self as system_proto, Command, Receipt};
 use quorumlite_system::{Action, CommandResult, Key};
 
 use super::{CallError, RemoteNode};
-use crate::handle::write_queue::GroupSender;
 use crate::ipc::protocol::write_call::Call;
 use crate::ipc::protocol::{WriteCall, WriteGroup, reply, request, unexpected};
 
@@ -38,37 +36,30 @@ impl RemoteNode {
 
     /// The outcome of a commit that a lost owner may have received. Fails with `CONFLICT` if it has
     /// none. If no owner answers in time, the error's effect is unknown.
-    pub(crate) async fn resolve(&self, request: &RequestId, deadline: Instant) -> CommandResult {
-        Delivery { node: self, deadline, in_doubt: true }
-            .send_one(Call::Resolve(request.to_proto()))
-            .await
+    pub(crate) async fn resolve(&self, id: ExternalId, deadline: Instant) -> CommandResult {
+        let id = system_proto::RequestId::new(id.client, id.sequence, id.acked_below);
+        Delivery { node: self, deadline, in_doubt: true }.send_one(Call::Resolve(id)).await
     }
-}
 
-impl GroupSender for RemoteNode {
-    fn send_group<'a>(
-        &'a self,
-        database: &'a str,
+    /// Returns a result for each write. This works while the handle closes.
+    pub(crate) async fn send_group(
+        &self,
+        database: &str,
         writes: Vec<Write>,
         deadline: Instant,
-    ) -> Boxed<'a, Vec<CommandResult>> {
-        boxed(async move {
-            let count = writes.len();
-            if let Some(core) = self.promoted().and_then(|local| local.core().ok()) {
-                return core.send_group(database, writes, deadline).await;
-            }
-            // A write that is too large is alone in its group, so this rejects no other.
-            if let [Write { statements, .. }] = &writes[..]
-                && let Err(error) =
-                    check_size(statements.iter().map(Statement::size).sum(), statements.len())
-            {
-                return vec![Err(error)];
-            }
-            let requests: Vec<_> = writes.iter().map(|_| self.begin_request()).collect();
-            let writes = writes.into_iter().zip(&requests).map(encode).collect();
-            let call = Call::Group(WriteGroup { database: database.to_owned(), writes });
-            Delivery { node: self, deadline, in_doubt: false }.send(call, count).await
-        })
+    ) -> Vec<CommandResult> {
+        let count = writes.len();
+        // A write that is too large is alone in its group, so this rejects no other.
+        if let [Write { statements, .. }] = &writes[..]
+            && let Err(error) =
+                check_size(statements.iter().map(Statement::size).sum(), statements.len())
+        {
+            return vec![Err(error)];
+        }
+        let requests: Vec<_> = writes.iter().map(|_| self.begin_request()).collect();
+        let writes = writes.into_iter().zip(&requests).map(encode).collect();
+        let call = Call::Group(WriteGroup { database: database.to_owned(), writes });
+        Delivery { node: self, deadline, in_doubt: false }.send(call, count).await
     }
 }
 
@@ -98,7 +89,7 @@ impl Delivery<'_> {
 
     /// Returns `count` results.
     async fn send(mut self, call: Call, count: usize) -> Vec<CommandResult> {
-        let _in_flight = self.node.writes().token();
+        let _in_flight = self.node.handle().writes.token();
         let results = self.repeat(call).await.and_then(|body| match body {
             Some(reply::Body::Written(group)) if group.results.len() == count => {
                 group_from_proto(group).map_err(unconfirmed)

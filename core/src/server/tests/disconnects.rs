@@ -1,7 +1,6 @@
 //! What happens to a client's transactions and locks when its link or the owner ends.
 
 use super::*;
-use crate::backend::Route;
 use crate::ipc::client::CallError;
 use crate::{LockOptions, SessionOptions};
 
@@ -16,8 +15,7 @@ async fn begin_insert(client: &Node) -> Session {
 }
 
 fn link_of(client: &Node) -> Link {
-    let Route::Remote(client) = client.backend.route() else { panic!("not a client") };
-    client.last_link()
+    client.backend.client().expect("it is a client").last_link()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,6 @@ use std::os::unix::fs::PermissionsExt;
 use quorumlite_base::env::local_socket::{self, Stream, WakeSocket};
 
 use super::*;
-use crate::backend::Route;
 use crate::ipc::protocol::{
     FrameReader, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, PREAMBLE, Request, SOCKET, Welcome, frame,
     write_all,
@@ -233,7 +232,7 @@ async fn an_abandoned_handshake_releases_no_lock() {
     let node = open(dir.path()).await;
     let client = client_of(dir.path()).await;
     let lock = client.lock("job", Default::default()).await.unwrap();
-    let Route::Remote(remote) = client.backend.route() else { panic!("not a client") };
+    let remote = client.backend.client().expect("it is a client");
     let hello = Hello { claims: remote.dialer().claims.to_vec(), ..hello() };
     drop(Raw::greet(dir.path(), hello.clone()).await);
     tokio::time::sleep(Duration::from_millis(200)).await;

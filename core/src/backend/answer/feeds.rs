@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use quorumlite_base::changes::Commit;
+use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::env::{FOREVER, blocking};
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
@@ -12,19 +13,17 @@ use quorumlite_system::feeds;
 use quorumlite_system::feeds::FeedState;
 use tokio::sync::watch;
 
-use super::catalog;
 use crate::backend::Backend;
 use crate::ipc::protocol::FeedId;
 use crate::local::LocalNode;
 
 /// The encoded size of a batch. A consumer has at most two batches in memory.
 const BATCH_BYTES: usize = 1 << 20;
-pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-#[derive(Clone)]
 pub(crate) struct FeedReader {
     node: LocalNode,
-    pub(super) id: FeedId,
+    id: FeedId,
     states: watch::Receiver<Vec<FeedState>>,
 }
 
@@ -35,7 +34,7 @@ impl FeedReader {
     }
 
     /// The acknowledged and the newest position. Fails if the feed was dropped or is lost.
-    pub(super) fn positions(&self) -> Result<(u64, u64)> {
+    pub(crate) fn positions(&self) -> Result<(u64, u64)> {
         let states = self.states.borrow();
         match states.iter().find(|feed| feed.name == self.id.name && feed.start == self.id.start) {
             None => {
@@ -52,7 +51,7 @@ impl FeedReader {
     }
 
     /// Waits until the feed is dropped or lost, or the node stops.
-    pub(crate) async fn ended(mut self) -> Result<Infallible> {
+    pub(super) async fn ended(mut self) -> Result<Infallible> {
         let consensus = self.node.core()?.consensus.clone();
         let mut stopped = pin!(consensus.stopped());
         loop {
@@ -66,7 +65,7 @@ impl FeedReader {
     }
 
     /// The number of unacknowledged records. If it should `wait`, this returns once there are any.
-    pub(crate) async fn lag(mut self, wait: bool) -> Result<u64> {
+    pub(super) async fn lag(mut self, wait: bool) -> Result<u64> {
         loop {
             let (acknowledged, newest) = self.positions()?;
             if newest > acknowledged || !wait {
@@ -77,7 +76,7 @@ impl FeedReader {
     }
 
     /// Waits for unacknowledged commits after `after`, for the consumer with this fencing token.
-    pub(crate) async fn fetch(mut self, token: u64, after: u64) -> Result<Vec<Commit>> {
+    pub(super) async fn fetch(mut self, token: u64, after: u64) -> Result<Vec<Commit>> {
         // The token is a log index that no acknowledgement of an earlier consumer follows.
         self.node.core()?.replica.wait_applied(token, env::now() + FOREVER).await?;
         loop {
@@ -109,8 +108,31 @@ impl FeedReader {
     }
 }
 
+/// Finds the feed `name`, even if another node has only just created it.
+async fn find(backend: &Backend, node: &LocalNode, name: &str) -> Result<FeedState> {
+    // At `acknowledged`, every consumer would take a read lease and so slow down all writes.
+    backend.catch_up_at(Some(Consistency::Linearizable)).await?;
+    let states = node.core()?.consensus.system_database().watch_feeds();
+    let found = states.borrow().iter().find(|feed| feed.name == name).cloned();
+    found.ok_or_else(|| feeds::unknown(name))
+}
+
+/// The `FeedId::start` of a feed that applications may consume.
+pub(super) async fn start_without_webhook(
+    backend: &Backend,
+    node: &LocalNode,
+    name: &str,
+) -> Result<u64> {
+    let feed = find(backend, node, name).await?;
+    if feed.webhook.is_some() {
+        let message = format!("the feed {name:?} is consumed by its webhook: create another feed");
+        return Err(Error::new(ErrorCode::ConfigFeed, message));
+    }
+    Ok(feed.start)
+}
+
 /// See [`Database::read_feed`](crate::Database::read_feed).
-pub(crate) async fn read(
+pub(super) async fn read(
     backend: &Backend,
     node: &LocalNode,
     name: &str,
@@ -118,7 +140,7 @@ pub(crate) async fn read(
     timeout: Option<Duration>,
 ) -> Result<Vec<Commit>> {
     let deadline = env::now() + timeout.unwrap_or(FOREVER).min(FOREVER);
-    let start = catalog::find(backend, node, name).await?.start;
+    let start = find(backend, node, name).await?.start;
     let mut feed = FeedReader::new(node, FeedId { name: name.to_owned(), start })?;
     loop {
         let (acknowledged, newest) = feed.positions()?;
@@ -134,7 +156,8 @@ pub(crate) async fn read(
         if commits.first().is_some_and(|first| first.position == after + 1) {
             return Ok(commits);
         }
-        let Ok(changed) = env::timeout_at(deadline, node.closing().unless(feed.changed())).await
+        let Ok(changed) =
+            env::timeout_at(deadline, node.handle().closing.unless(feed.changed())).await
         else {
             return Ok(Vec::new());
         };
