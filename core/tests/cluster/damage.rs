@@ -192,7 +192,8 @@ async fn a_scrub_repairs_damage_that_no_statement_reads() {
     let mut cluster = start(|config| config.check_interval(Duration::from_secs(1))).await;
     damage(&mut cluster, 2, MAIN).await;
     let checked = || async { cluster.nodes[2].status().ok().filter(|s| s.checked_index > 0) };
-    assert_eq!(eventually("a scrub without a finding", checked).await.database_warning, None);
+    let status = eventually("a scrub without a finding", checked).await;
+    assert_eq!(status.problem(ProblemCode::DatabaseAttention), None);
     let metrics = cluster.nodes[2].metrics_text().unwrap();
     assert!(metrics.contains("quorumlite_repairs_total{node=\"n3\"} 1"), "{metrics}");
     cluster.nodes[2].close().await.unwrap();

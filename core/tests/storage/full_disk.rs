@@ -462,7 +462,7 @@ async fn a_leader_that_runs_out_alone_pauses_and_resumes() {
     insert(&nodes[0]).await.unwrap();
     let paused = nodes[0].status().unwrap();
     assert_eq!(paused.state, "follower");
-    assert!(paused.space_warning.unwrap().contains("paused"));
+    assert!(paused.problem(ProblemCode::LowSpace).unwrap().contains("paused"));
     let stale = query(&nodes[0], "SELECT count(*) FROM t", Consistency::None).await;
     assert_eq!(integer(&stale.unwrap()), 0);
     let fresh = query(&nodes[1], "SELECT count(*) FROM t", Consistency::Linearizable).await;
