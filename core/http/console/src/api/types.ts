@@ -42,22 +42,15 @@ export interface Status {
   leader_id: string | null;
   term: number;
   not_serving: string | null;
+  problems: Problem[];
   commit_index: number;
   applied_index: number;
   log_bytes: number;
   version: string;
   sqlite_version: string;
-  database_warning: string | null;
-  wal_warning: string | null;
-  clock_warning: string | null;
-  backup_error: string | null;
   backup_age_us: number | null;
   backup_lag_us: number | null;
   failures_tolerated: number | null;
-  failover_warning: string | null;
-  options_warning: string | null;
-  space_warning: string | null;
-  damage: string | null;
   database_used_bytes: number;
   disk_free_bytes: number | null;
   write_lock_holder: string | null;
@@ -65,6 +58,12 @@ export interface Status {
   write_lock_waiters: number;
   members: Member[];
   feeds: Feed[];
+}
+
+export interface Problem {
+  code: string;
+  severity: "note" | "warning" | "error" | "critical";
+  message: string;
 }
 
 export interface Member {

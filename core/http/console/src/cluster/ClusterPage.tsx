@@ -3,7 +3,7 @@ import { age, bytes, count, dateTime, duration, plural } from "../format";
 import { useNode } from "../node";
 import { Badge, Card, Empty, Stat, Table } from "../ui/basics";
 import { Chart } from "./Chart";
-import { alarms, quorum } from "./health";
+import { alarms, hasProblem, quorum } from "./health";
 import { Members } from "./Members";
 
 const TONES = { Healthy: "good", Degraded: "warn", Unavailable: "bad" } as const;
@@ -88,7 +88,7 @@ function Storage({ status }: { status: Status }) {
       <Stat
         title="Free disk space"
         value={free === null ? "Unknown" : bytes(free)}
-        tone={status.space_warning ? "warn" : undefined}
+        tone={hasProblem(status, "LOW_SPACE") ? "warn" : undefined}
       >
         On {status.node_id}
       </Stat>
@@ -97,7 +97,8 @@ function Storage({ status }: { status: Status }) {
 }
 
 function Backups({ status }: { status: Status }) {
-  const { backup_lag_us: lag, backup_age_us: full, backup_error: error } = status;
+  const { backup_lag_us: lag, backup_age_us: full } = status;
+  const error = hasProblem(status, "BACKUPS_FAILING");
   if (lag === null) {
     return (
       <Stat title="Backups" value="Off">
