@@ -23,12 +23,6 @@ pub fn sign_out_directory(dir: String, discard_pending: bool) -> Call {
     on_thread(move || quorumlite::sign_out(PathBuf::from(dir), discard_pending))
 }
 
-/// The URL of each node of a new test cluster in `folder`.
-#[napi]
-pub fn cluster_urls(folder: String, size: u32) -> Call<Vec<String>> {
-    Call::now(|| quorumlite::testing::cluster_urls(folder.as_ref(), size))
-}
-
 fn on_thread<T: Reply>(work: impl FnOnce() -> quorumlite::Result<T> + Send + 'static) -> Call<T> {
     Call::detached(None, async move {
         let done = tokio::task::spawn_blocking(work).await;

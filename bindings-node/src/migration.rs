@@ -1,10 +1,8 @@
-//! [`NativeMigrator`]: the core's `Migrator` for JavaScript. `ts/migration.ts` calls the functions.
-
-use std::sync::Arc;
+//! [`NativeMigrator`]: the steps of a migration. `ts/migration.ts` calls the functions.
 
 use napi_derive::napi;
-use quorumlite::host::absolute;
-use quorumlite::{MigrateOptions, Migration, MigrationStep, Migrations, Migrator};
+use quorumlite::{MigrateOptions, Migrations};
+use quorumlite_ffi::migrations::{Failure, Listed, Step, Steps, source};
 
 use crate::config::seconds;
 use crate::generated::MigrationProgress;
@@ -23,20 +21,22 @@ pub struct NativeMigration {
     pub foreign_keys_off: bool,
 }
 
-fn migration(m: NativeMigration) -> Migration {
-    let migration = match m.sql {
-        Some(sql) => Migration::sql(m.version as u64, m.name, sql),
-        None => Migration::external(m.version as u64, m.name),
-    };
-    migration.foreign_keys_off(m.foreign_keys_off)
+/// The exception of a migration's function.
+#[napi(object, object_to_js = false)]
+pub struct MigrationFailure {
+    pub message: String,
+    pub is_conflict: bool,
 }
 
 /// The migrations in `folder`, or else those of `list`.
 fn migrations(folder: Option<String>, list: Vec<NativeMigration>) -> Migrations {
-    match folder {
-        Some(folder) => Migrations::Folder(absolute(folder.into())),
-        None => Migrations::List(list.into_iter().map(migration).collect()),
-    }
+    let listed = |NativeMigration { version, name, sql, foreign_keys_off }| Listed {
+        version: version as u64,
+        name,
+        sql,
+        foreign_keys_off,
+    };
+    source(folder.map(Into::into), list.into_iter().map(listed))
 }
 
 #[napi]
@@ -79,42 +79,41 @@ pub fn databases_migrator(
 /// Applies migrations step by step.
 #[napi]
 pub struct NativeMigrator {
-    migrator: Arc<Migrator>,
+    migrator: Steps,
     bigint: bool,
 }
 
 #[napi]
 impl NativeMigrator {
-    /// Resolves to `{ version, transaction }`, to `{ progress }`, or to a `MigrationReport` at the end.
+    /// `failure` says how the function of the previous step has failed.
     #[napi]
-    pub fn next(&self, cancel: Cancel<'_>) -> Call<ts::NativeMigrationStep> {
-        let migrator = self.migrator.clone();
+    pub fn next(
+        &self,
+        failure: Option<MigrationFailure>,
+        cancel: Cancel<'_>,
+    ) -> Call<ts::NativeMigrationStep> {
+        let failure = failure.map(|f| Failure { message: f.message, is_conflict: f.is_conflict });
+        let next = self.migrator.next(failure);
         let bigint = self.bigint;
-        Call::abandoned(cancel, async move { Ok(step(migrator.next().await?, bigint)) })
-    }
-
-    #[napi]
-    pub fn report_failure(&self, message: String, is_conflict: bool) -> Call<bool> {
-        let migrator = self.migrator.clone();
-        Call::finishing(async move { migrator.report_failure(message, is_conflict).await })
+        Call::abandoned(cancel, async move { Ok(step(next.await?, bigint)) }).spawned()
     }
 
     #[napi]
     pub fn close(&self) -> Call {
-        let migrator = self.migrator.clone();
-        Call::finishing(async move { migrator.close().await })
+        Call::finishing(self.migrator.close()).spawned()
     }
 }
 
-fn step(step: MigrationStep, bigint: bool) -> Lazy {
+fn step(step: Step, bigint: bool) -> Lazy {
     let numbers = |list: Vec<u64>| Vec::from_iter(list.into_iter().map(|number| number as f64));
     Lazy::object(move |o| match step {
-        MigrationStep::Call { version, transaction } => {
+        Step::Call { version, transaction } => {
             o.set("version", version as f64)?;
             o.set("transaction", NativeTransaction { tx: transaction, bigint })
         }
-        MigrationStep::Progress(now) => o.set("progress", MigrationProgress::from(now)),
-        MigrationStep::Done(report) => {
+        Step::Progress(now) => o.set("progress", MigrationProgress::from(now)),
+        Step::Rethrow => o.set("rethrow", true),
+        Step::Done(report) => {
             o.set("applied", numbers(report.applied))?;
             o.set("pending", numbers(report.pending))?;
             o.set("present", numbers(report.present))?;

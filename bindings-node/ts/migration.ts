@@ -3,7 +3,12 @@
 import * as check from "./arguments.js";
 import type { Context } from "./context.js";
 import { QuorumliteError } from "./errors.js";
-import { type NativeMigration, type NativeMigrator, native } from "./native.js";
+import {
+  type MigrationFailure,
+  type NativeMigration,
+  type NativeMigrator,
+  native,
+} from "./native.js";
 import { call, unwrap } from "./outcome.js";
 import { type Transaction, runCallback } from "./transaction.js";
 import type { MigrationProgress, SignalOptions } from "./types.js";
@@ -83,6 +88,11 @@ function nativeMigrations(migrations: unknown) {
   return { list: migrations.map((migration) => checked(migration, functions)), functions };
 }
 
+function failureOf(e: unknown): MigrationFailure {
+  const message = e instanceof Error ? e.message : check.describe(e);
+  return { message, isConflict: e instanceof QuorumliteError && e.kind === "Conflict" };
+}
+
 /** Runs `migrator` to its end. */
 async function runMigrator(
   migrator: NativeMigrator,
@@ -91,11 +101,15 @@ async function runMigrator(
   signal: AbortSignal | undefined,
   onProgress: (progress: MigrationProgress) => void = () => {},
 ): Promise<MigrationReport> {
-  // If other databases continue after a function has failed, the final error has only its text.
-  let firstFailure: unknown;
+  let raised: { error: unknown } | undefined;
+  let cause: unknown;
   try {
     for (;;) {
-      const step = await call(signal, (cancel) => migrator.next(cancel));
+      const failure = raised && failureOf(raised.error);
+      const step = await call(signal, (cancel) => migrator.next(failure, cancel));
+      if ("rethrow" in step) throw raised?.error;
+      if (!failure?.isConflict) cause ??= raised?.error;
+      raised = undefined;
       if ("applied" in step) return step;
       if ("progress" in step) {
         onProgress(step.progress);
@@ -105,15 +119,13 @@ async function runMigrator(
       const own = { ...context, database: transaction.database };
       try {
         await runCallback(transaction, functions.get(version) as Run, own, signal);
-      } catch (e) {
-        const isConflict = e instanceof QuorumliteError && e.kind === "Conflict";
-        const message = e instanceof Error ? e.message : check.describe(e);
-        if (signal?.aborted || !unwrap(await migrator.reportFailure(message, isConflict))) throw e;
-        if (!isConflict) firstFailure ??= e;
+      } catch (error) {
+        if (signal?.aborted) throw error;
+        raised = { error };
       }
     }
   } catch (e) {
-    if (firstFailure !== undefined && e instanceof QuorumliteError) e.cause = firstFailure;
+    if (cause !== undefined && e instanceof QuorumliteError) e.cause = cause;
     throw e;
   } finally {
     await migrator.close();

@@ -1,12 +1,12 @@
 /** `quorumlite/testing`: a real cluster for an application's tests. */
 
-import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
 import * as check from "./arguments.js";
-import { native } from "./native.js";
-import { type Node, open } from "./node.js";
-import { unwrap } from "./outcome.js";
+import { MADE_BY_OPEN } from "./context.js";
+import { startDefaultLogging } from "./logging.js";
+import { type NativeCluster, native } from "./native.js";
+import { Node } from "./node.js";
+import { call, unwrap } from "./outcome.js";
 import type { OpenOptions } from "./types.js";
 
 /** The options of `open` for each node, and their number. */
@@ -23,13 +23,14 @@ export class TestCluster {
   /** The nodes `n1`, `n2` and so on. A stopped one is closed until its restart. */
   readonly nodes: Node[] = [];
   /** The `quorumlite:` URL of each node, for code that opens the node itself. */
-  readonly urls: string[] = [];
-  readonly #folder: string;
+  readonly urls: string[];
+  readonly #native: NativeCluster;
   readonly #options: OpenOptions;
 
-  private constructor(folder: string, options: OpenOptions) {
-    this.#folder = folder;
+  private constructor(size: number, options: OpenOptions) {
+    this.#native = unwrap(native.createCluster(tmpdir(), check.count(size, "size")));
     this.#options = options;
+    this.urls = this.#native.urls;
   }
 
   /**
@@ -38,10 +39,9 @@ export class TestCluster {
    * @throws {@link QuorumliteError} As for `open`.
    */
   static async start({ size = 3, ...options }: TestClusterOptions = {}): Promise<TestCluster> {
-    const cluster = new TestCluster(await mkdtemp(join(tmpdir(), "quorumlite-")), options);
+    const cluster = new TestCluster(size, options);
     try {
-      cluster.urls.push(...unwrap(native.clusterUrls(cluster.#folder, check.count(size, "size"))));
-      await cluster.#open([...cluster.urls.keys()]);
+      await cluster.restart();
       return cluster;
     } catch (e) {
       await cluster.close();
@@ -55,9 +55,7 @@ export class TestCluster {
    * @throws {@link QuorumliteError} If too few nodes are running.
    */
   async leader(): Promise<number> {
-    const node = this.nodes.find((each) => !each.closed) ?? this.#node(0);
-    await node.query("SELECT 1", null, { consistency: "linearizable" });
-    return Number((await node.waitForLeader()).slice(1)) - 1;
+    return unwrap(await this.#native.leader());
   }
 
   /**
@@ -66,7 +64,7 @@ export class TestCluster {
    */
   async stop(index: number): Promise<void> {
     const node = this.#node(index);
-    if (!node.closed) await node.suspend();
+    unwrap(await this.#native.stop(index));
     await node.close();
   }
 
@@ -77,16 +75,26 @@ export class TestCluster {
    * @throws {@link QuorumliteError} As for `open`.
    */
   async restart(...indexes: number[]): Promise<void> {
-    const stopped = [...this.nodes.keys()].filter((index) => this.#node(index).closed);
-    const chosen = indexes.length > 0 ? [...new Set(indexes)] : stopped;
-    for (const index of chosen) await this.stop(index);
-    await this.#open(chosen);
+    for (const index of indexes) this.#node(index);
+    const checked = this.urls.map((url) => check.openOptions(url, this.#options));
+    const options = checked.map((each) => each.native);
+    startDefaultLogging();
+    const opened = await call(checked[0]?.signal, (cancel) =>
+      this.#native.restart(indexes, options, cancel),
+    );
+    const replaced = this.nodes.filter((_, index) => opened[index]);
+    for (const [index, node] of opened.entries()) {
+      if (!node) continue;
+      const context = { native: node, database: node.name, dates: checked[0]?.dates, hook: {} };
+      this.nodes[index] = new Node(MADE_BY_OPEN, context);
+    }
+    await Promise.all(replaced.map((node) => node.close()));
   }
 
   /** Closes all nodes, and deletes their files. */
   async close(): Promise<void> {
     await Promise.all(this.nodes.map((node) => node.close()));
-    await rm(this.#folder, { recursive: true, force: true });
+    unwrap(await this.#native.close());
   }
 
   /** Closes: `await using cluster = await TestCluster.start()`. */
@@ -98,15 +106,5 @@ export class TestCluster {
     const node = this.nodes[index];
     if (node === undefined) throw new RangeError(`the cluster has no node ${index}`);
     return node;
-  }
-
-  async #open(indexes: number[]): Promise<void> {
-    const opening = indexes.map(async (index) => {
-      this.nodes[index] = await open(this.urls[index] as string, this.#options);
-      await this.nodes[index].resume();
-    });
-    // After a failure, `close` must find the nodes that have opened.
-    await Promise.allSettled(opening);
-    await Promise.all(opening);
   }
 }

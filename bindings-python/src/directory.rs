@@ -1,12 +1,9 @@
 //! Operations on data directories that no node has open.
 
-use std::path::PathBuf;
-
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
 use crate::convert;
-use crate::errors::to_py;
 use crate::generated::{CheckReport, Recovery};
 use crate::process::{CallGuard, Process, detached};
 
@@ -40,10 +37,4 @@ pub(crate) fn sign_out_directory(
     let call = CallGuard::begin(Process::current()).map_err(|f| f.into_py(py))?;
     let dir = convert::path("dir", dir)?;
     detached(py, &call, || quorumlite::sign_out(dir, discard_pending))
-}
-
-/// The URL of each node of a new test cluster in `folder`.
-#[pyfunction]
-pub(crate) fn cluster_urls(py: Python<'_>, folder: PathBuf, size: u32) -> PyResult<Vec<String>> {
-    quorumlite::testing::cluster_urls(&folder, size).map_err(|e| to_py(py, e))
 }

@@ -2,11 +2,13 @@
 //! private; the public package around it is written in Python (`python/quorumlite`).
 //!
 //! `_quorumlite.pyi` is generated from these files. Where a Rust type hides the Python type, as
-//! `Operation` does, the doc comment gives it in backquotes after the word "Returns".
+//! `Operation` does, an attribute gives it: `#[cfg_attr(false, returns = "Rows")]`.
 
+mod answer;
 mod arrow;
 mod backup;
 mod calls;
+mod connection;
 mod convert;
 #[cfg(unix)]
 mod ctrl_c;
@@ -31,13 +33,14 @@ mod operation;
 mod options;
 mod outbox;
 mod outcome;
-mod poll;
 mod process;
 mod queue;
 mod rows;
 mod session;
 mod signals;
+mod sql;
 mod stream;
+mod testing;
 mod tool;
 mod transaction;
 mod verbs;
@@ -52,7 +55,7 @@ mod _quorumlite {
     use crate::{
         backup::{NativeBackup, NativeUpload},
         databases::open_database,
-        directory::{check, cluster_urls, recover_lost_quorum, sign_out_directory},
+        directory::{check, recover_lost_quorum, sign_out_directory},
         driver::{close_lingering, driver_file, parse_url, register_vfs, watch_ctrl_c},
         exit::shutdown,
         feed::{NativeFeed, create_feed, open_feed},
@@ -65,7 +68,9 @@ mod _quorumlite {
         queue::NativeQueuedWrite,
         rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows},
         session::NativeSession,
+        sql::{execute, execute_batch, execute_many, query, query_stream},
         stream::{NativeEvents, NativeStream},
+        testing::{NativeCluster, create_cluster},
         tool::run_tool,
         transaction::{NativeAttempts, NativeTransaction, TransactionResult},
         watch::{NativeWatch, open_watch},

@@ -1,8 +1,8 @@
-//! [`NativeMigrator`]: the core's `Migrator`. `_async/migrations.py` calls the functions.
+//! [`NativeMigrator`]: the steps of a migration. `_async/migrations.py` calls the functions.
 
 use pyo3::prelude::*;
-use quorumlite::host::absolute;
-use quorumlite::{MigrateOptions, Migration, MigrationStep, Migrations, Migrator};
+use quorumlite::{MigrateOptions, Migrations, Migrator};
+use quorumlite_ffi::migrations::{Failure, Listed, Step, Steps, source};
 
 use crate::convert::{self, Any};
 use crate::generated::MigrationProgress;
@@ -18,14 +18,13 @@ fn migrations(
     folder: Any<'_, '_>,
     listed: Vec<(u64, String, Option<String>, bool)>,
 ) -> PyResult<Migrations> {
-    let migration = |(version, name, sql, keys_off): (_, String, Option<String>, _)| match sql {
-        Some(sql) => Migration::sql(version, name, sql).foreign_keys_off(keys_off),
-        None => Migration::external(version, name).foreign_keys_off(keys_off),
-    };
-    Ok(match convert::optional_path("migrations", folder)? {
-        Some(folder) => Migrations::Folder(absolute(folder)),
-        None => Migrations::List(listed.into_iter().map(migration).collect()),
-    })
+    let list = listed.into_iter().map(|(version, name, sql, foreign_keys_off)| Listed {
+        version,
+        name,
+        sql,
+        foreign_keys_off,
+    });
+    Ok(source(convert::optional_path("migrations", folder)?, list))
 }
 
 #[pyfunction]
@@ -40,7 +39,7 @@ pub(crate) fn migrator(
     let (_call, node) = node.begin(py)?;
     let dry_run = convert::boolean("dry_run", dry_run)?;
     let options = MigrateOptions { dry_run, timeout: convert::seconds("timeout", timeout)? };
-    Ok(NativeMigrator(ProcessLocal::new(node.migrator(migrations(folder, listed)?, options))))
+    Ok(NativeMigrator::new(node.migrator(migrations(folder, listed)?, options)))
 }
 
 #[pyfunction]
@@ -53,7 +52,7 @@ pub(crate) fn database_creator(
 ) -> PyResult<NativeMigrator> {
     let (_call, node) = node.begin(py)?;
     let name = convert::required_text("name", name)?;
-    Ok(NativeMigrator(ProcessLocal::new(node.database_creator(&name, migrations(folder, listed)?))))
+    Ok(NativeMigrator::new(node.database_creator(&name, migrations(folder, listed)?)))
 }
 
 #[pyfunction]
@@ -67,32 +66,28 @@ pub(crate) fn databases_migrator(
     let (_call, node) = node.begin(py)?;
     let pattern = convert::required_text("pattern", pattern)?;
     let migrator = node.databases_migrator(&pattern, migrations(folder, listed)?);
-    Ok(NativeMigrator(ProcessLocal::new(migrator)))
+    Ok(NativeMigrator::new(migrator))
 }
 
 /// Applies migrations step by step. Dropping it closes it.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeMigrator(ProcessLocal<Migrator>);
+pub(crate) struct NativeMigrator(ProcessLocal<Steps>);
+
+impl NativeMigrator {
+    fn new(migrator: Migrator) -> Self {
+        NativeMigrator(ProcessLocal::new(migrator.into()))
+    }
+}
 
 #[pymethods]
 impl NativeMigrator {
-    /// Returns `tuple[int, NativeTransaction] | dict[str, Any] | list[list[int]]`: see [`step_to_py`].
-    fn next(&self, py: Python<'_>) -> PyResult<Operation> {
-        let (_call, migrator) = self.0.begin(py)?;
+    /// `failure` is the text of the last function's exception, and whether that was a conflict.
+    #[cfg_attr(false, returns = "tuple[int, Any] | dict[str, Any] | list[list[int]] | None")]
+    fn next(&self, py: Python<'_>, failure: Option<(String, bool)>) -> PyResult<Operation> {
+        let (_call, steps) = self.0.begin(py)?;
+        let failure = failure.map(|(message, is_conflict)| Failure { message, is_conflict });
         self.0.run(py, async move {
-            migrator.next().await.map(|step| Success::custom(move |py| step_to_py(py, step)))
-        })
-    }
-
-    /// Returns `bool`.
-    fn report_failure(
-        &self,
-        py: Python<'_>,
-        message: String,
-        is_conflict: bool,
-    ) -> PyResult<Operation> {
-        self.0.finish(py, async move |migrator| {
-            Ok(Success::new(migrator.report_failure(message, is_conflict).await))
+            steps.next(failure).await.map(|step| Success::custom(move |py| step_to_py(py, step)))
         })
     }
 
@@ -105,18 +100,15 @@ impl NativeMigrator {
     }
 }
 
-/// A version with its transaction, the fields of a `MigrationProgress` by name, or at the end a
-/// list of the fields of a `MigrationReport`.
-fn step_to_py(py: Python<'_>, step: MigrationStep) -> PyResult<Py<PyAny>> {
+/// A version with its transaction, the fields of a `MigrationProgress` by name, None to raise
+/// the failure, or at the end a list of the fields of a `MigrationReport`.
+fn step_to_py(py: Python<'_>, step: Step) -> PyResult<Py<PyAny>> {
     Ok(match step {
-        MigrationStep::Call { version, transaction } => {
+        Step::Call { version, transaction } => {
             (version, NativeTransaction::new(transaction)).into_pyobject(py)?.into_any().unbind()
         }
-        MigrationStep::Progress(now) => {
-            MigrationProgress::from(now).into_pyobject(py)?.into_any().unbind()
-        }
-        MigrationStep::Done(r) => {
-            vec![r.applied, r.pending, r.present, r.newer].into_pyobject(py)?.unbind()
-        }
+        Step::Progress(now) => MigrationProgress::from(now).into_pyobject(py)?.into_any().unbind(),
+        Step::Rethrow => py.None(),
+        Step::Done(r) => vec![r.applied, r.pending, r.present, r.newer].into_pyobject(py)?.unbind(),
     })
 }

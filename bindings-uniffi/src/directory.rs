@@ -41,12 +41,3 @@ pub async fn recover_lost_quorum(dir: String) -> Result<Recovery> {
 pub async fn sign_out_directory(dir: String, discard_pending: bool) -> Result<()> {
     blocking(move || quorumlite::sign_out(dir, discard_pending)).await
 }
-
-/// The URL of each node of a new test cluster in `folder`.
-///
-/// # Errors
-/// `Config` unless `size` is from 1 to 9.
-#[uniffi::export]
-pub fn cluster_urls(folder: String, size: u32) -> Result<Vec<String>> {
-    Ok(quorumlite::testing::cluster_urls(folder.as_ref(), size)?)
-}

@@ -1,9 +1,9 @@
-//! [`NativeMigrator`]: the core's `Migrator`. Each language has its own loop that runs callbacks.
+//! [`NativeMigrator`]: the steps of a migration. Kotlin and Swift call the callbacks.
 
 use std::sync::Arc;
 
-use quorumlite::host::absolute;
-use quorumlite::{MigrateOptions, Migrations, Migrator};
+use quorumlite::{MigrateOptions, Migrations};
+use quorumlite_ffi::migrations::{Failure, Listed, Step, Steps, source};
 
 use crate::cancellation::Cancellation;
 use crate::config::seconds;
@@ -25,14 +25,13 @@ pub struct Migration {
     pub foreign_keys_off: bool,
 }
 
-impl From<Migration> for quorumlite::Migration {
-    fn from(m: Migration) -> Self {
-        let migration = match m.sql {
-            Some(sql) => quorumlite::Migration::sql(m.version, m.name, sql),
-            None => quorumlite::Migration::external(m.version, m.name),
-        };
-        migration.foreign_keys_off(m.foreign_keys_off)
-    }
+/// The error that a migration's callback has thrown.
+#[derive(Debug, uniffi::Record)]
+pub struct MigrationFailure {
+    /// Its text.
+    pub message: String,
+    /// Whether it has the kind `Conflict`.
+    pub is_conflict: bool,
 }
 
 /// The next action for the caller of a [`NativeMigrator`].
@@ -50,6 +49,8 @@ pub enum MigrationStep {
         /// How far the call has come.
         now: MigrationProgress,
     },
+    /// Throw the failure that was just reported.
+    Rethrow,
     /// No migrations remain.
     Done {
         /// Applied by this call.
@@ -74,7 +75,7 @@ impl NativeNode {
         timeout: Option<f64>,
     ) -> Result<Arc<NativeMigrator>> {
         let options = MigrateOptions { dry_run, timeout: seconds("timeout", timeout)? };
-        let migrator = Arc::new(self.node.migrator(migrations(folder, list), options));
+        let migrator = self.node.migrator(migrations(folder, list), options).into();
         Ok(Arc::new(NativeMigrator { migrator, _node: self }))
     }
 
@@ -85,7 +86,7 @@ impl NativeNode {
         folder: Option<String>,
         list: Vec<Migration>,
     ) -> Arc<NativeMigrator> {
-        let migrator = Arc::new(self.node.database_creator(&name, migrations(folder, list)));
+        let migrator = self.node.database_creator(&name, migrations(folder, list)).into();
         Arc::new(NativeMigrator { migrator, _node: self })
     }
 
@@ -96,48 +97,51 @@ impl NativeNode {
         folder: Option<String>,
         list: Vec<Migration>,
     ) -> Arc<NativeMigrator> {
-        let migrator = Arc::new(self.node.databases_migrator(&pattern, migrations(folder, list)));
+        let migrator = self.node.databases_migrator(&pattern, migrations(folder, list)).into();
         Arc::new(NativeMigrator { migrator, _node: self })
     }
 }
 
 fn migrations(folder: Option<String>, list: Vec<Migration>) -> Migrations {
-    match folder {
-        Some(folder) => Migrations::Folder(absolute(folder.into())),
-        None => Migrations::List(list.into_iter().map(Into::into).collect()),
-    }
+    let listed = |Migration { version, name, sql, foreign_keys_off }| Listed {
+        version,
+        name,
+        sql,
+        foreign_keys_off,
+    };
+    source(folder.map(Into::into), list.into_iter().map(listed))
 }
 
 /// The native handle that applies migrations.
 #[derive(uniffi::Object)]
 pub struct NativeMigrator {
-    migrator: Arc<Migrator>,
+    migrator: Steps,
     /// Keeps the node open: this may be its last reference.
     _node: Arc<NativeNode>,
 }
 
 #[uniffi::export]
 impl NativeMigrator {
-    /// Commits the last callback's writes and advances. If cancelled, stops and returns `None`.
-    pub async fn next(&self, cancellation: Arc<Cancellation>) -> Result<Option<MigrationStep>> {
-        let migrator = self.migrator.clone();
-        let step = cancellation.run(cancellable(async move { migrator.next().await })).await?;
+    /// Commits the last callback's writes, or rolls them back after its `failure`, and advances. If
+    /// cancelled, stops and returns `None`.
+    pub async fn next(
+        &self,
+        failure: Option<MigrationFailure>,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Option<MigrationStep>> {
+        let failure = failure.map(|f| Failure { message: f.message, is_conflict: f.is_conflict });
+        let step = cancellation.run(cancellable(self.migrator.next(failure))).await?;
         Ok(step.map(|step| match step {
-            quorumlite::MigrationStep::Call { version, transaction: tx } => {
+            Step::Call { version, transaction: tx } => {
                 MigrationStep::Call { version, transaction: NativeTransaction::new(tx) }
             }
-            quorumlite::MigrationStep::Progress(now) => MigrationStep::Progress { now: now.into() },
-            quorumlite::MigrationStep::Done(report) => {
+            Step::Progress(now) => MigrationStep::Progress { now: now.into() },
+            Step::Rethrow => MigrationStep::Rethrow,
+            Step::Done(report) => {
                 let quorumlite::MigrationReport { applied, pending, present, newer } = report;
                 MigrationStep::Done { applied, pending, present, newer }
             }
         }))
-    }
-
-    /// Rolls back the last callback, which has failed. Returns whether to continue with `next`.
-    pub async fn report_failure(&self, message: String, is_conflict: bool) -> Result<bool> {
-        let migrator = self.migrator.clone();
-        detachable(async move { Ok(migrator.report_failure(message, is_conflict).await) }).await
     }
 
     /// Rolls back uncommitted work and releases the lock. (UniFFI reserves the name `close`.)

@@ -20,10 +20,19 @@ async def run_migrator(
     on_progress: Callable[[MigrationProgress], None] = lambda now: None,
 ) -> MigrationReport:
     """Run ``migrator`` to its end. ``functions`` has the migrations without SQL, by version."""
-    # If other databases continue after a function has failed, the final error has only its text.
-    first_failure: Exception | None = None
+    raised: Exception | None = None
+    cause: Exception | None = None
     try:
-        while not isinstance(step := await run(migrator.next), list):
+        while True:
+            step = await run(migrator.next, _failure(raised))
+            if step is None:
+                assert raised is not None
+                raise raised
+            if cause is None and not isinstance(raised, ConflictError):
+                cause = raised
+            raised = None
+            if isinstance(step, list):
+                return MigrationReport(*map(tuple, step))
             if isinstance(step, dict):
                 on_progress(make_migration_progress(step))
                 continue
@@ -31,19 +40,21 @@ async def run_migrator(
             try:
                 await _call(version, functions[version], transaction, tracer)
             except Exception as error:
-                is_conflict = isinstance(error, ConflictError)
-                message = f"{type(error).__name__}: {error}"
-                if not await run(migrator.report_failure, message, is_conflict):
-                    raise
-                if not is_conflict:
-                    first_failure = first_failure or error
-        return MigrationReport(*map(tuple, step))
+                raised = error
     except ConfigError as error:
-        if first_failure is None:
+        if cause is None:
             raise
-        raise error from first_failure
+        raise error from cause
     finally:
+        # Its traceback refers to this frame, and the cycle would keep the caller's node open.
+        raised = cause = None
         await run(migrator.close, even_if_cancelled=True)
+
+
+def _failure(error: Exception | None) -> tuple[str, bool] | None:
+    if error is None:
+        return None
+    return f"{type(error).__name__}: {error}", isinstance(error, ConflictError)
 
 
 async def _call(

@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterable
 from typing import Any, Self, Unpack, final
 
 from .. import _exit, _quorumlite
-from .._errors import ClosedError
 from .._generated import Options, expand_options
-from .._quorumlite import NativeNode, Operation
 from .._tasks import run
 from .._types import Path
 from .node import AsyncNode
 
 
 @expand_options
-def _begin_open(dir: Path, **options: Unpack[Options]) -> Operation[NativeNode]:
-    _exit.prepare()
-    return _quorumlite.open({"dir": dir, **options})
+def _with_defaults(dir: Path, **options: Unpack[Options]) -> dict[str, object]:
+    return {"dir": dir, **options}
 
 
 @final
@@ -32,10 +28,10 @@ class AsyncCluster:
     """
 
     def __init__(self, size: int, options: dict[str, Any]) -> None:
-        self._folder = tempfile.TemporaryDirectory(prefix="quorumlite-")
+        self._native = _quorumlite.create_cluster(tempfile.gettempdir(), size)
         self._options = options
         self._nodes: dict[int, AsyncNode] = {}
-        self.urls: list[str] = _quorumlite.cluster_urls(self._folder.name, size)
+        self.urls: list[str] = self._native.urls
 
     @classmethod
     async def start(cls, size: int = 3, **options: Unpack[Options]) -> Self:
@@ -48,7 +44,7 @@ class AsyncCluster:
         """
         cluster = cls(size, dict(options))
         try:
-            await cluster._open(range(size))
+            await cluster.restart()
         except BaseException:
             await cluster.close()
             raise
@@ -65,11 +61,7 @@ class AsyncCluster:
         Raises:
             Error: Too few nodes are running.
         """
-        node = next((node for node in self.nodes if not node.closed), None)
-        if node is None:
-            raise ClosedError("all nodes are stopped: restart them", kind="Closed", code="CLOSED")
-        await node.query("SELECT 1", consistency="linearizable")
-        return int((await node.wait_for_leader()).removeprefix("n")) - 1
+        return await run(self._native.leader)
 
     async def stop(self, index: int) -> None:
         """Disconnect and close a node. Further calls do nothing.
@@ -77,8 +69,7 @@ class AsyncCluster:
         If the application has opened it too, that handle stays disconnected until the restart.
         """
         node = self.nodes[index]
-        if not node.closed:
-            await node.suspend()
+        await run(self._native.stop, index % len(self.urls))
         await node.close()
 
     async def restart(self, *indexes: int) -> None:
@@ -89,32 +80,21 @@ class AsyncCluster:
         Raises:
             Error: As for ``open``.
         """
-        chosen = {range(len(self.urls))[index] for index in indexes}
-        chosen = chosen or {index for index, node in self._nodes.items() if node.closed}
-        for index in chosen:
-            await self.stop(index)
-        await self._open(chosen)
-
-    async def _open(self, indexes: Iterable[int]) -> None:
-        # Each waits for the others, so all must begin before the first is awaited.
-        opening = {index: _begin_open(self.urls[index], **self._options) for index in indexes}
-        for index, operation in opening.items():
-            native = await run(_started, operation)
-            self._nodes[index] = AsyncNode._of(native, self.urls[index])
-            await self._nodes[index].resume()
+        chosen = [range(len(self.urls))[index] for index in indexes]
+        options = [_with_defaults(url, **self._options) for url in self.urls]
+        _exit.prepare()
+        for index, native in enumerate(await run(self._native.restart, chosen, options)):
+            if native is not None:
+                self._nodes[index] = AsyncNode._of(native, self.urls[index])
 
     async def close(self) -> None:
         """Close all nodes, and delete their files."""
         for node in self.nodes:
             await node.close()
-        self._folder.cleanup()
+        await run(self._native.close, even_if_cancelled=True)
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, exc_type: object, exc: object, traceback: object) -> None:
         await self.close()
-
-
-def _started(operation: Operation[NativeNode]) -> Operation[NativeNode]:
-    return operation

@@ -20,9 +20,19 @@ def run_migrator(
     on_progress: Callable[[MigrationProgress], None] = lambda now: None,
 ) -> MigrationReport:
     """Run ``migrator`` to its end. ``functions`` has the migrations without SQL, by version."""
-    first_failure: Exception | None = None
+    raised: Exception | None = None
+    cause: Exception | None = None
     try:
-        while not isinstance((step := (migrator.next().wait())), list):
+        while True:
+            step = migrator.next(_failure(raised)).wait()
+            if step is None:
+                assert raised is not None
+                raise raised
+            if cause is None and (not isinstance(raised, ConflictError)):
+                cause = raised
+            raised = None
+            if isinstance(step, list):
+                return MigrationReport(*map(tuple, step))
             if isinstance(step, dict):
                 on_progress(make_migration_progress(step))
                 continue
@@ -30,19 +40,20 @@ def run_migrator(
             try:
                 _call(version, functions[version], transaction, tracer)
             except Exception as error:
-                is_conflict = isinstance(error, ConflictError)
-                message = f"{type(error).__name__}: {error}"
-                if not migrator.report_failure(message, is_conflict).wait():
-                    raise
-                if not is_conflict:
-                    first_failure = first_failure or error
-        return MigrationReport(*map(tuple, step))
+                raised = error
     except ConfigError as error:
-        if first_failure is None:
+        if cause is None:
             raise
-        raise error from first_failure
+        raise error from cause
     finally:
+        raised = cause = None
         migrator.close().wait()
+
+
+def _failure(error: Exception | None) -> tuple[str, bool] | None:
+    if error is None:
+        return None
+    return (f"{type(error).__name__}: {error}", isinstance(error, ConflictError))
 
 
 def _call(

@@ -4,21 +4,17 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterable
 from typing import Any, Self, Unpack, final
 
 from .. import _exit, _quorumlite
-from .._errors import ClosedError
 from .._generated import Options, expand_options
-from .._quorumlite import NativeNode, Operation
 from .._types import Path
 from .node import Node
 
 
 @expand_options
-def _begin_open(dir: Path, **options: Unpack[Options]) -> Operation[NativeNode]:
-    _exit.prepare()
-    return _quorumlite.open({"dir": dir, **options})
+def _with_defaults(dir: Path, **options: Unpack[Options]) -> dict[str, object]:
+    return {"dir": dir, **options}
 
 
 @final
@@ -32,10 +28,10 @@ class Cluster:
     """
 
     def __init__(self, size: int, options: dict[str, Any]) -> None:
-        self._folder = tempfile.TemporaryDirectory(prefix="quorumlite-")
+        self._native = _quorumlite.create_cluster(tempfile.gettempdir(), size)
         self._options = options
         self._nodes: dict[int, Node] = {}
-        self.urls: list[str] = _quorumlite.cluster_urls(self._folder.name, size)
+        self.urls: list[str] = self._native.urls
 
     @classmethod
     def start(cls, size: int = 3, **options: Unpack[Options]) -> Self:
@@ -48,7 +44,7 @@ class Cluster:
         """
         cluster = cls(size, dict(options))
         try:
-            cluster._open(range(size))
+            cluster.restart()
         except BaseException:
             cluster.close()
             raise
@@ -65,11 +61,7 @@ class Cluster:
         Raises:
             Error: Too few nodes are running.
         """
-        node = next((node for node in self.nodes if not node.closed), None)
-        if node is None:
-            raise ClosedError("all nodes are stopped: restart them", kind="Closed", code="CLOSED")
-        node.query("SELECT 1", consistency="linearizable")
-        return int((node.wait_for_leader()).removeprefix("n")) - 1
+        return self._native.leader().wait()
 
     def stop(self, index: int) -> None:
         """Disconnect and close a node. Further calls do nothing.
@@ -77,8 +69,7 @@ class Cluster:
         If the application has opened it too, that handle stays disconnected until the restart.
         """
         node = self.nodes[index]
-        if not node.closed:
-            node.suspend()
+        self._native.stop(index % len(self.urls)).wait()
         node.close()
 
     def restart(self, *indexes: int) -> None:
@@ -89,31 +80,21 @@ class Cluster:
         Raises:
             Error: As for ``open``.
         """
-        chosen = {range(len(self.urls))[index] for index in indexes}
-        chosen = chosen or {index for index, node in self._nodes.items() if node.closed}
-        for index in chosen:
-            self.stop(index)
-        self._open(chosen)
-
-    def _open(self, indexes: Iterable[int]) -> None:
-        opening = {index: _begin_open(self.urls[index], **self._options) for index in indexes}
-        for index, operation in opening.items():
-            native = _started(operation).wait()
-            self._nodes[index] = Node._of(native, self.urls[index])
-            self._nodes[index].resume()
+        chosen = [range(len(self.urls))[index] for index in indexes]
+        options = [_with_defaults(url, **self._options) for url in self.urls]
+        _exit.prepare()
+        for index, native in enumerate(self._native.restart(chosen, options).wait()):
+            if native is not None:
+                self._nodes[index] = Node._of(native, self.urls[index])
 
     def close(self) -> None:
         """Close all nodes, and delete their files."""
         for node in self.nodes:
             node.close()
-        self._folder.cleanup()
+        self._native.close().wait()
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, exc_type: object, exc: object, traceback: object) -> None:
         self.close()
-
-
-def _started(operation: Operation[NativeNode]) -> Operation[NativeNode]:
-    return operation

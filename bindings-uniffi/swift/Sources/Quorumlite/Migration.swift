@@ -97,9 +97,18 @@ extension Database {
         _ migrator: NativeMigrator, _ all: [Migration],
         progress: (MigrationProgress) throws -> Void = { _ in }
     ) async throws -> MigrationReport {
+        var raised: (any Error)?
         do {
             while true {
-                switch try await cancellable({ try await migrator.next(cancellation: $0) }) {
+                let reported = raised
+                let failure: MigrationFailure? = reported.map { failureOf($0) }
+                raised = nil
+                let step: MigrationStep = try await cancellable {
+                    try await migrator.next(failure: failure, cancellation: $0)
+                }
+                switch step {
+                case .rethrow:
+                    if let reported { throw reported }
                 case .done(let applied, let pending, let present, let newer):
                     return MigrationReport(
                         applied: applied, pending: pending, present: present, newer: newer)
@@ -107,7 +116,7 @@ extension Database {
                     try progress(MigrationProgress(now))
                 case .call(let version, let transaction):
                     let migration = all.first { $0.version == version }
-                    try await call(migration, in: Transaction(transaction, tracer.hook), migrator)
+                    raised = await call(migration, in: Transaction(transaction, tracer.hook))
                 }
             }
         } catch {
@@ -118,19 +127,17 @@ extension Database {
     }
 }
 
-/// Runs a migration's callback. Its error is rethrown unless `migrator` continues, with a retry or
-/// with another database.
-private func call(
-    _ migration: Migration?, in transaction: Transaction, _ migrator: NativeMigrator
-) async throws {
+/// Runs a migration's callback, and returns its error.
+private func call(_ migration: Migration?, in transaction: Transaction) async -> (any Error)? {
     do {
         try await within(transaction) { try await migration?.body?($0) }
+        return nil
     } catch {
-        let message = String(describing: error)
-        let isConflict = if case QuorumliteError.conflict = error { true } else { false }
-        let continues = try await detachable {
-            try await migrator.reportFailure(message: message, isConflict: isConflict)
-        }
-        if !continues { throw error }
+        return error
     }
+}
+
+private func failureOf(_ error: any Error) -> MigrationFailure {
+    let isConflict = if case QuorumliteError.conflict = error { true } else { false }
+    return MigrationFailure(message: String(describing: error), isConflict: isConflict)
 }

@@ -54,7 +54,7 @@ public func withNode<T: Sendable>(
 }
 
 /// At exit, nodes that are still open are closed, for at most ten seconds.
-private let closeAtExit: Void = {
+let closeAtExit: Void = {
     atexit { _ = closeAll(seconds: 10) }
 }()
 

@@ -14,17 +14,16 @@ internal import QuorumliteFFI
 /// ```
 public actor TestCluster {
     /// The nodes `n1`, `n2` and so on. A stopped one is closed, and its restart replaces it.
-    public private(set) var nodes: [Node]
+    public private(set) var nodes: [Node] = []
     /// The `quorumlite:` URL of each node, for code that opens the node itself.
     public nonisolated let urls: [String]
     private let configs: [Config]
-    private let folder: URL
+    private let native: NativeCluster
 
-    private init(nodes: [Node], urls: [String], configs: [Config], folder: URL) {
-        self.nodes = nodes
+    private init(native: NativeCluster, urls: [String], configs: [Config]) {
+        self.native = native
         self.urls = urls
         self.configs = configs
-        self.folder = folder
     }
 
     /// Starts the voters, and returns when they have elected a leader.
@@ -36,23 +35,25 @@ public actor TestCluster {
     public static func start(
         size: Int = 3, configure: @Sendable (inout Config) -> Void = { _ in }
     ) async throws -> TestCluster {
-        let folder = FileManager.default.temporaryDirectory
-            .appendingPathComponent("quorumlite-\(UUID().uuidString)")
-        let urls = try mapErrors {
-            try clusterUrls(folder: folder.path, size: UInt32(clamping: size))
+        _ = closeAtExit
+        try logByDefault()
+        let parent = FileManager.default.temporaryDirectory.path
+        let native: NativeCluster = try mapErrors {
+            try createCluster(parent: parent, size: UInt32(clamping: size))
         }
+        let urls = native.urls()
         let configs = urls.map { url in
             var config = Config(directory: url)
             configure(&config)
             return config
         }
-        try FileManager.default.createDirectory(
-            at: folder, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
+        let cluster = TestCluster(native: native, urls: urls, configs: configs)
         do {
-            let nodes = try await openTogether(configs)
-            return TestCluster(nodes: nodes, urls: urls, configs: configs, folder: folder)
+            try await cluster.restart()
+            return cluster
         } catch {
-            try? FileManager.default.removeItem(at: folder)
+            // A new task, so that this runs even after cancellation.
+            await Task { try? await native.end() }.value
             throw error
         }
     }
@@ -61,17 +62,9 @@ public actor TestCluster {
     ///
     /// - Throws: `unavailable` or `timeout` if too few nodes are running; `closed` if none is.
     public func leader() async throws -> Int {
-        let node = nodes.first(where: isRunning) ?? nodes[0]
-        _ = try await node.query("SELECT 1", consistency: .linearizable)
-        let leader = try await node.waitForLeader()
-        guard let index = nodes.indices.first(where: { leader == "n\($0 + 1)" }) else {
-            throw QuorumliteError.config(
-                .init(
-                    code: ErrorCode.configInvalid,
-                    message: "the leader \(leader) is not a test node",
-                    retryable: false, maybeApplied: false, leader: leader, sqliteCode: nil))
-        }
-        return index
+        let native = self.native
+        let index: UInt32 = try await cancellable { try await native.leader(cancellation: $0) }
+        return Int(index)
     }
 
     /// Disconnects and closes a node. If the application has opened it too, that handle stays
@@ -80,7 +73,8 @@ public actor TestCluster {
     /// - Throws: `QuorumliteError` as for `Node.shutdown`.
     public func stop(_ index: Int) async throws {
         let node = nodes[index]
-        if isRunning(node) { try await node.suspend() }
+        let native = self.native
+        try await detachable { try await native.stop(index: UInt32(index)) }
         try await node.shutdown()
     }
 
@@ -89,49 +83,32 @@ public actor TestCluster {
     ///
     /// - Throws: `QuorumliteError` as for `open`.
     public func restart(_ indexes: Int...) async throws {
-        let stopped = nodes.indices.filter { !isRunning(nodes[$0]) }
-        let chosen = indexes.isEmpty ? stopped : Array(Set(indexes))
-        for index in chosen { try await stop(index) }
-        let opened = try await openTogether(chosen.map { configs[$0] })
-        for (index, node) in zip(chosen, opened) { nodes[index] = node }
+        precondition(indexes.allSatisfy { nodes.indices.contains($0) }, "Index out of range")
+        let native = self.native
+        let configs = self.configs
+        let chosen: [UInt32] = indexes.map { UInt32($0) }
+        let opened: [NativeNode?] = try await cancellable {
+            (cancellation: Cancellation) async throws -> [NativeNode?]? in
+            try await native.restart(
+                indexes: chosen, configs: configs.map { $0.native }, cancellation: cancellation)
+        }
+        for (index, handle) in opened.enumerated() {
+            guard let handle else { continue }
+            if index < nodes.count {
+                nodes[index] = Node(handle)
+            } else {
+                nodes.append(Node(handle))
+            }
+        }
     }
 
     /// Closes all nodes, and deletes their files. Idempotent.
     ///
     /// - Throws: `QuorumliteError` as for `Node.shutdown`.
     public func close() async throws {
-        defer { try? FileManager.default.removeItem(at: folder) }
-        try await shutDownTogether(nodes)
+        let native = self.native
+        // A new task, so that this runs even after cancellation.
+        try await Task { try await detachable { try await native.end() } }.value
+        for node in nodes { try await node.shutdown() }
     }
-}
-
-private func isRunning(_ node: Node) -> Bool { (try? node.status()) != nil }
-
-/// Opens the nodes concurrently, because each waits for a majority. After an error, none is open.
-private func openTogether(_ configs: [Config]) async throws -> [Node] {
-    let outcomes = await concurrently(configs) { config in
-        let node = try await open(config)
-        try await node.resume()
-        return node
-    }
-    do {
-        return try outcomes.map { try $0.get() }
-    } catch {
-        try? await shutDownTogether(outcomes.compactMap { try? $0.get() })
-        throw error
-    }
-}
-
-private func shutDownTogether(_ nodes: [Node]) async throws {
-    for outcome in await concurrently(nodes, { try await $0.shutdown() }) { try outcome.get() }
-}
-
-/// Runs `work` on all inputs at once, and waits for every outcome.
-private func concurrently<Input: Sendable, Output: Sendable>(
-    _ inputs: [Input], _ work: @escaping @Sendable (Input) async throws -> Output
-) async -> [Result<Output, any Error>] {
-    let tasks = inputs.map { input in Task { try await work(input) } }
-    var outcomes: [Result<Output, any Error>] = []
-    for task in tasks { outcomes.append(await task.result) }
-    return outcomes
 }

@@ -1,4 +1,5 @@
 import Foundation
+internal import QuorumliteFFI
 
 /// A Swift type that can be bound to a parameter.
 ///
@@ -94,15 +95,18 @@ extension Data: ValueConvertible, ValueReadable {
 ///
 /// Read from ISO 8601 text, which is in UTC unless it has an offset, or from seconds since 1970.
 extension Date: ValueConvertible, ValueReadable {
-    public var quorumliteValue: Value { DateText.format(self).map(Value.text) ?? .null }
+    public var quorumliteValue: Value {
+        guard let text = dateToText(seconds: timeIntervalSinceReferenceDate) else { return .null }
+        return .text(text)
+    }
 
     public init?(quorumliteValue value: Value) {
         switch value {
         case .integer(let seconds): self.init(timeIntervalSince1970: Double(seconds))
         case .real(let seconds): self.init(timeIntervalSince1970: seconds)
         case .text(let text):
-            guard let date = DateText.parse(text) else { return nil }
-            self = date
+            guard let seconds = dateFromText(text: text) else { return nil }
+            self.init(timeIntervalSinceReferenceDate: seconds)
         case .null, .blob: return nil
         }
     }

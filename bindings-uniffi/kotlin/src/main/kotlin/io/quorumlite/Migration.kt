@@ -1,5 +1,6 @@
 package io.quorumlite
 
+import io.quorumlite.ffi.MigrationFailure
 import io.quorumlite.ffi.MigrationStep
 import io.quorumlite.ffi.NativeMigrator
 import kotlinx.coroutines.NonCancellable
@@ -76,11 +77,16 @@ internal suspend fun runMigrator(
     migrations: Migrations,
     progress: (MigrationProgress) -> Unit = {},
 ): MigrationReport {
-    // If other databases continue after a function has failed, the final error has only its text.
-    var firstFailure: Throwable? = null
+    var raised: Throwable? = null
+    var cause: Throwable? = null
     try {
         while (true) {
-            when (val step = cancellable { migrator.next(it) }) {
+            val reported: Throwable? = raised
+            val failure: MigrationFailure? = reported?.let { failureOf(it) }
+            val step: MigrationStep = cancellable { migrator.next(failure, it) }
+            raised = null
+            when (step) {
+                is MigrationStep.Rethrow -> throw checkNotNull(reported)
                 is MigrationStep.Done ->
                     return MigrationReport(longs(step.applied), longs(step.pending), longs(step.present), longs(step.newer))
                 is MigrationStep.Progress -> progress(step.now.toPublic())
@@ -88,13 +94,14 @@ internal suspend fun runMigrator(
                     try {
                         callFunction(step, node, migrations)
                     } catch (e: Throwable) {
-                        if (!continuesAfter(e, migrator)) throw e
-                        if (firstFailure == null && e !is QuorumliteException.Conflict) firstFailure = e
+                        if (!currentCoroutineContext().isActive) throw e
+                        raised = e
                     }
             }
+            if (cause == null && reported !is QuorumliteException.Conflict) cause = reported
         }
     } catch (e: QuorumliteException) {
-        firstFailure?.let { e.addSuppressed(it) }
+        cause?.let { e.addSuppressed(it) }
         throw e
     } finally {
         withContext(NonCancellable) { detachable { migrator.end() } }
@@ -107,12 +114,10 @@ private suspend fun callFunction(step: MigrationStep.Call, node: Node, migration
     within(step.transaction) { function(transaction) }
 }
 
-/** Reports the [failure] of a function. The migrator may continue with a retry, or with another database. */
-private suspend fun continuesAfter(failure: Throwable, migrator: NativeMigrator): Boolean {
-    if (!currentCoroutineContext().isActive) return false
+private fun failureOf(error: Throwable): MigrationFailure {
     // Encoding replaces lone surrogates, which the native call would refuse.
-    val message = failure.toString().encodeToByteArray().decodeToString()
-    return detachable { migrator.reportFailure(message, failure is QuorumliteException.Conflict) }
+    val message = error.toString().encodeToByteArray().decodeToString()
+    return MigrationFailure(message, error is QuorumliteException.Conflict)
 }
 
 private fun longs(versions: List<ULong>): List<Long> = versions.map { it.toLong() }

@@ -1,18 +1,19 @@
 package io.quorumlite.testing
 
 import io.quorumlite.Config
-import io.quorumlite.Consistency
 import io.quorumlite.Node
 import io.quorumlite.Quorumlite
 import io.quorumlite.QuorumliteException
+import io.quorumlite.cancellable
 import io.quorumlite.count
-import io.quorumlite.ffi.clusterUrls
+import io.quorumlite.detachable
+import io.quorumlite.ffi.NativeCluster
+import io.quorumlite.ffi.NativeNode
+import io.quorumlite.ffi.createCluster
 import io.quorumlite.initialized
 import io.quorumlite.mapErrors
-import java.io.File
-import java.nio.file.Files
+import io.quorumlite.toNative
 import java.util.concurrent.ConcurrentSkipListMap
-import kotlinx.coroutines.coroutineScope
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 
@@ -29,14 +30,13 @@ import kotlinx.coroutines.runBlocking
  * ```
  */
 public class TestCluster private constructor(
-    private val folder: File,
-    size: Int,
+    private val native: NativeCluster,
     private val configure: (Config) -> Config,
 ) : AutoCloseable {
     private val nodesByIndex = ConcurrentSkipListMap<Int, Node>()
 
     /** The `quorumlite:` URL of each node, for code that opens the node itself. */
-    public val urls: List<String> = mapErrors { clusterUrls(folder.path, checkNotNull(count(size, "size"))) }
+    public val urls: List<String> = native.urls()
 
     /** The handle on each node. That of a stopped one is closed, and a restart replaces it. */
     public val nodes: List<Node> get() = nodesByIndex.values.toList()
@@ -46,11 +46,7 @@ public class TestCluster private constructor(
      *
      * @throws QuorumliteException if too few nodes are running.
      */
-    public suspend fun leader(): Int {
-        val node = nodes.firstOrNull { !it.isClosed } ?: nodes.first()
-        node.query("SELECT 1", consistency = Consistency.LINEARIZABLE)
-        return node.waitForLeader().removePrefix("n").toInt() - 1
-    }
+    public suspend fun leader(): Int = cancellable<UInt> { native.leader(it) }.toInt()
 
     /**
      * Disconnects and closes a node. If the application has opened it too, that handle stays disconnected until the
@@ -60,7 +56,7 @@ public class TestCluster private constructor(
      */
     public suspend fun stop(index: Int) {
         val node = nodes[index]
-        if (!node.isClosed) node.suspend()
+        detachable { native.stop(index.toUInt()) }
         node.shutdown()
     }
 
@@ -71,9 +67,17 @@ public class TestCluster private constructor(
      * @throws QuorumliteException as for [Quorumlite.open].
      */
     public suspend fun restart(vararg indexes: Int) {
-        val chosen = indexes.distinct().ifEmpty { nodes.indices.filter { nodes[it].isClosed } }
-        for (index in chosen) stop(index)
-        openTogether(chosen)
+        for (index in indexes) {
+            if (index !in urls.indices) throw IndexOutOfBoundsException("the cluster has no node $index")
+        }
+        val chosen = indexes.map { it.toUInt() }
+        val configs = urls.map { configure(Config(it)).toNative() }
+        val opened =
+            cancellable<List<NativeNode?>>({ late -> late.forEach { it?.destroy() } }) { cancellation ->
+                native.restart(chosen, configs, cancellation)
+            }
+        val replaced = opened.mapIndexed { index, handle -> handle?.let { nodesByIndex.put(index, Node(it)) } }
+        for (node in replaced) node?.shutdown()
     }
 
     /** Closes all nodes, and deletes their files. Blocks until that is done. */
@@ -81,17 +85,7 @@ public class TestCluster private constructor(
         try {
             runBlocking { nodes.forEach { launch { it.shutdown() } } }
         } finally {
-            folder.deleteRecursively()
-        }
-    }
-
-    private suspend fun openTogether(indexes: Iterable<Int>): Unit = coroutineScope {
-        for (index in indexes) {
-            launch {
-                val node = Quorumlite.open(configure(Config(urls[index])))
-                nodesByIndex[index] = node
-                node.resume()
-            }
+            runBlocking { detachable { native.end() } }
         }
     }
 
@@ -106,15 +100,14 @@ public class TestCluster private constructor(
          */
         public suspend fun start(size: Int = 3, configure: (Config) -> Config = { it }): TestCluster {
             initialized
-            val folder = Files.createTempDirectory("quorumlite-").toFile()
-            var cluster: TestCluster? = null
+            val checked = checkNotNull(count(size, "size"))
+            val parent: String = System.getProperty("java.io.tmpdir")
+            val cluster = TestCluster(mapErrors { createCluster(parent, checked) }, configure)
             try {
-                cluster = TestCluster(folder, size, configure)
-                cluster.openTogether(cluster.urls.indices)
+                cluster.restart()
                 return cluster
             } catch (e: Throwable) {
-                cluster?.close()
-                folder.deleteRecursively()
+                cluster.close()
                 throw e
             }
         }
