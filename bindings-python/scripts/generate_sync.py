@@ -41,9 +41,15 @@ class ToSync(ast.NodeTransformer):
         return node.slice if ast.unparse(node.value) in WRAPPERS else node
 
     def visit_Call(self, node: ast.Call) -> ast.AST:
-        """Unwrap a value, or turn ``run(start, *args, **options)`` into ``start(*args).wait()``."""
+        """Unwrap a value, or make a native call block.
+
+        ``run(start, *args, **options)`` becomes ``start(*args).wait()``, and ``call`` with the same
+        arguments becomes ``start(*args, True)``.
+        """
         self.generic_visit(node)
         name = ast.unparse(node.func)
+        if name == "call":
+            return ast.Call(node.args[0], [*node.args[1:], ast.Constant(True)], [])
         if name == "run":
             operation = ast.Call(node.args[0], node.args[1:], [])
             return ast.Call(ast.Attribute(operation, "wait"), [], [])

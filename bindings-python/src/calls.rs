@@ -10,6 +10,7 @@
 //! - Conversions may happen at any time, so they disable the garbage collector (`gc.rs`),
 //!   which would run Python finalizers.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread::{self, ThreadId};
 use std::time::Instant;
@@ -19,71 +20,77 @@ use pyo3::prelude::*;
 use crate::errors::Failure;
 use crate::lock::lock;
 
-#[derive(Default)]
-struct State {
-    /// Calls in progress.
-    inside: usize,
-    /// Threads that ask for the GIL at this moment.
-    returning: usize,
-    /// The thread that runs interpreter exit. Only it may begin further calls.
-    exiting: Option<ThreadId>,
-    /// Only the exiting thread may still request the GIL.
-    abandoned: bool,
-}
+// The parts of the state. They share one word, so that a call takes no lock until the exit, and
+// either sees a flag or is seen by the thread that sets it.
 
-impl State {
-    /// Whether the caller may be ended at any time from now on.
-    fn may_end(&self) -> bool {
-        self.exiting.is_some_and(|exiting| exiting != thread::current().id())
-    }
-}
+/// One call in progress.
+const INSIDE: u64 = 1;
+/// One thread that asks for the GIL at this moment.
+const RETURNING: u64 = 1 << 31;
+/// Only the exiting thread may begin further calls.
+const EXITING: u64 = 1 << 62;
+/// Only the exiting thread may still request the GIL.
+const ABANDONED: u64 = 1 << 63;
 
 /// The calls of one process.
 #[derive(Default)]
 pub(crate) struct Calls {
-    state: Mutex<State>,
-    /// Signalled when a count reaches 0, but only during exit: even an unheard signal is a system
-    /// call.
-    none: Condvar,
+    state: AtomicU64,
+    /// The thread that runs interpreter exit.
+    exiting: Mutex<Option<ThreadId>>,
+    /// Signalled when a count falls, but only during exit.
+    fallen: Condvar,
 }
 
 impl Calls {
     /// Counts a new call, unless the interpreter is exiting.
     pub(crate) fn enter(&self) -> Result<(), Failure> {
-        let mut state = lock(&self.state);
-        if state.may_end() {
-            return Err(Failure::closed());
-        }
-        state.inside += 1;
-        Ok(())
+        if self.add(INSIDE, EXITING) { Ok(()) } else { Err(Failure::closed()) }
     }
 
     pub(crate) fn leave(&self) {
-        let mut state = lock(&self.state);
-        state.inside -= 1;
-        if state.inside == 0 && state.exiting.is_some() {
-            self.none.notify_all();
+        self.subtract(INSIDE);
+    }
+
+    /// Adds `unit`, unless the flag `refusal` is set and this is not the exiting thread.
+    fn add(&self, unit: u64, refusal: u64) -> bool {
+        let state = &self.state;
+        let unless_refused = |now: u64| (now & refusal == 0).then_some(now + unit);
+        if state.try_update(Ordering::AcqRel, Ordering::Acquire, unless_refused).is_ok() {
+            return true;
         }
+        let is_exiting_thread = *lock(&self.exiting) == Some(thread::current().id());
+        if is_exiting_thread {
+            state.fetch_add(unit, Ordering::AcqRel);
+        }
+        is_exiting_thread
+    }
+
+    fn subtract(&self, unit: u64) {
+        if self.state.fetch_sub(unit, Ordering::AcqRel) & EXITING != 0 {
+            // `end` holds the lock from reading a count until it waits.
+            let _exiting = lock(&self.exiting);
+            self.fallen.notify_all();
+        }
+    }
+
+    fn count(&self, unit: u64) -> u64 {
+        self.state.load(Ordering::Acquire) / unit % RETURNING
     }
 
     /// Refuses new calls, waits for those in progress until `deadline`, and then lets no thread
     /// come back. Returns whether all have ended. To be called without the GIL.
     pub(crate) fn end(&self, deadline: Instant) -> bool {
-        let mut state = lock(&self.state);
-        state.exiting = Some(thread::current().id());
-        while state.inside > 0 {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                break;
-            }
-            state = self.none.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
-        }
-        state.abandoned = true;
+        let mut exiting = lock(&self.exiting);
+        *exiting = Some(thread::current().id());
+        self.state.fetch_or(EXITING, Ordering::AcqRel);
+        let left = deadline.saturating_duration_since(Instant::now());
+        let waited = self.fallen.wait_timeout_while(exiting, left, |_| self.count(INSIDE) > 0);
+        let exiting = waited.unwrap_or_else(PoisonError::into_inner).0;
+        self.state.fetch_or(ABANDONED, Ordering::AcqRel);
         // No timeout is needed: these threads wait only for the GIL.
-        while state.returning > 0 {
-            state = self.none.wait(state).unwrap_or_else(PoisonError::into_inner);
-        }
-        state.inside == 0
+        drop(self.fallen.wait_while(exiting, |_| self.count(RETURNING) > 0));
+        self.count(INSIDE) == 0
     }
 
     /// Runs `work`, which needs the GIL, on a thread that does not have it.
@@ -96,21 +103,14 @@ impl Calls {
     }
 
     pub(crate) fn before_gil_acquire(&self) {
-        let mut state = lock(&self.state);
-        if state.abandoned && state.may_end() {
-            drop(state);
+        if !self.add(RETURNING, ABANDONED) {
             loop {
                 thread::park();
             }
         }
-        state.returning += 1;
     }
 
     pub(crate) fn after_gil_acquire(&self) {
-        let mut state = lock(&self.state);
-        state.returning -= 1;
-        if state.returning == 0 && state.exiting.is_some() {
-            self.none.notify_all();
-        }
+        self.subtract(RETURNING);
     }
 }

@@ -20,6 +20,8 @@ pub(crate) enum Failure {
     Forked,
     /// The runtime cannot make progress, because its file descriptors were closed.
     Lost,
+    /// A signal handler has raised this during the call.
+    Raised(PyErr),
 }
 
 impl Failure {
@@ -30,9 +32,10 @@ impl Failure {
 
     /// The Python exception.
     pub(crate) fn into_py(self, py: Python<'_>) -> PyErr {
-        let (kind, code, message) = match &self {
+        let (kind, code, message) = match self {
+            Failure::Raised(error) => return error,
             Failure::Core(e) => {
-                return make(py, (e.kind().as_str(), e.code().as_str(), e.message()), Some(e));
+                return make(py, (e.kind().as_str(), e.code().as_str(), e.message()), Some(&e));
             }
             Failure::Panic => (
                 "Internal",

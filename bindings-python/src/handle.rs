@@ -2,10 +2,11 @@
 
 use std::mem::ManuallyDrop;
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use quorumlite::Node;
 use quorumlite::driver::SharedNode;
+use quorumlite::{Database, Node};
+use quorumlite_ffi::SqlHandle;
 
 use crate::errors::Failure;
 use crate::lock::lock;
@@ -19,7 +20,7 @@ pub(crate) struct Handle {
     pub(crate) process: &'static Process,
     pub(crate) key: u64,
     /// None once closing has begun; `process` has it until that has ended.
-    node: Mutex<Option<Node>>,
+    node: Mutex<Option<Arc<SqlHandle>>>,
     /// Present if other connections may use `node`. Closing then only releases it.
     shared: Option<Mutex<Option<SharedNode>>>,
 }
@@ -27,7 +28,7 @@ pub(crate) struct Handle {
 impl Handle {
     pub(crate) fn new(process: &'static Process, node: Node) -> Self {
         let key = process.register(node.clone());
-        Handle { process, key, node: Mutex::new(Some(node)), shared: None }
+        Handle { process, key, node: opened(node), shared: None }
     }
 
     pub(crate) fn shared(process: &'static Process, shared: SharedNode) -> Self {
@@ -38,12 +39,17 @@ impl Handle {
 
     /// A handle on another database of the node with this `key`. Closing it leaves that node open.
     pub(crate) fn borrowed(process: &'static Process, key: u64, node: Node) -> Self {
-        Handle { process, key, node: Mutex::new(Some(node)), shared: Some(Mutex::new(None)) }
+        Handle { process, key, node: opened(node), shared: Some(Mutex::new(None)) }
     }
 
-    /// The node, unless this is a child of its process, the interpreter is exiting, or it was
-    /// closed. The order matters: after a fork not even the lock may be touched.
+    /// Fails as [`Handle::sql`] does.
     pub(crate) fn node(&self) -> Result<Node, Failure> {
+        self.sql().map(|sql| database(&sql).node())
+    }
+
+    /// The database, unless this is a child of its process, the interpreter is exiting, or it was
+    /// closed. The order matters: after a fork not even the lock may be touched.
+    pub(crate) fn sql(&self) -> Result<Arc<SqlHandle>, Failure> {
         if self.process.forked() {
             return Err(Failure::Forked);
         }
@@ -74,6 +80,16 @@ impl Handle {
             result.map(|()| Success::Done).map_err(Failure::from)
         })
     }
+}
+
+fn opened(node: Node) -> Mutex<Option<Arc<SqlHandle>>> {
+    Mutex::new(Some(Arc::new(SqlHandle::Database(node.into()))))
+}
+
+/// Unwraps the result of [`Handle::sql`].
+pub(crate) fn database(handle: &SqlHandle) -> &Database {
+    let SqlHandle::Database(database) = handle else { unreachable!("see `opened`") };
+    database
 }
 
 impl Drop for Handle {

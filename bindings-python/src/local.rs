@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use pyo3::prelude::*;
 
+use crate::answer::Call;
 use crate::errors::Failure;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::process::{CallGuard, Process};
+use crate::signals::Subject;
 
 /// A core object that a forked child must not use or drop: its threads exist only in the parent.
 pub(crate) struct ProcessLocal<T> {
@@ -25,12 +27,27 @@ impl<T> ProcessLocal<T> {
         Ok((CallGuard::begin(self.process).map_err(|f| f.into_py(py))?, self.value.clone()))
     }
 
+    /// Begins a call that may run on this thread.
+    pub(crate) fn call<'py>(
+        &self,
+        py: Python<'py>,
+        subject: Subject,
+        blocking: bool,
+    ) -> PyResult<(Call<'py>, Arc<T>)> {
+        Ok((Call::begin(py, self.process, subject, blocking)?, self.value.clone()))
+    }
+
+    /// Differs from that of every other object that is alive.
+    pub(crate) fn id(&self) -> usize {
+        Arc::as_ptr(&self.value).addr()
+    }
+
     /// The object, for calls that run no Python code. They also work while the interpreter exits.
     pub(crate) fn get(&self) -> Result<&T, Failure> {
         if self.process.forked() { Err(Failure::Forked) } else { Ok(&self.value) }
     }
 
-    /// Starts `work`, which cancellation drops. That abandons the transaction of a statement.
+    /// Starts `work`, which cancellation drops.
     pub(crate) fn run<F>(&self, py: Python<'_>, work: F) -> PyResult<Operation>
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,

@@ -1,33 +1,37 @@
 //! [`NativeNode`]: the core's `Node` behind checks for `fork()`, exit and `close()`. Each verb
-//! converts its arguments and starts an [`Operation`].
+//! converts its arguments and starts an [`Operation`]. The SQL calls are in `sql.rs`.
 
+use std::sync::Arc;
+
+use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use quorumlite::driver::SharedNode;
 use quorumlite::host::absolute;
-use quorumlite::{Cancel, Database, LoadOptions, Node, ReadOptions, VoterPolicy};
+use quorumlite::{Cancel, Database, LoadOptions, Node, VoterPolicy};
+use quorumlite_ffi::SqlHandle;
 
+use crate::answer::Call;
 use crate::backup::{NativeBackup, NativeUpload, summary};
 use crate::convert::{self, Any};
 use crate::errors::{Failure, to_py};
-use crate::generated::{self, read_options, write_options};
-use crate::handle::Handle;
+use crate::generated::{self, write_options};
+use crate::handle::{Handle, database};
 use crate::local::ProcessLocal;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::process::{CallGuard, Process, detached};
 use crate::queue;
-use crate::rows::{self, Rows};
 use crate::session::NativeSession;
-use crate::signals;
-use crate::stream::{NativeEvents, NativeStream};
+use crate::signals::{self, Subject};
+use crate::stream::NativeEvents;
 use crate::transaction::{NativeAttempts, NativeTransaction};
 
 /// The options of a call, by the names of the core's fields.
 type Options<'a, 'py> = &'a Bound<'py, PyDict>;
 
 /// Starts to open a node. A `shared` one lingers after its last connection has closed.
-/// Returns `NativeNode`.
+#[cfg_attr(false, returns = "NativeNode")]
 #[pyfunction]
 #[pyo3(signature = (options, shared = false))]
 pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>, shared: bool) -> PyResult<Operation> {
@@ -65,7 +69,7 @@ fn script_summary(s: quorumlite::ScriptSummary) -> Success {
 /// The native side of a node, or of one of its databases.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct NativeNode {
-    handle: Handle,
+    pub(crate) handle: Handle,
 }
 
 impl NativeNode {
@@ -73,6 +77,17 @@ impl NativeNode {
     pub(crate) fn begin(&self, py: Python<'_>) -> PyResult<(CallGuard, Node)> {
         let begun = CallGuard::begin(self.handle.process);
         begun.and_then(|call| Ok((call, self.handle.node()?))).map_err(|f| f.into_py(py))
+    }
+
+    /// Begins an SQL call.
+    pub(crate) fn call<'py>(
+        &self,
+        py: Python<'py>,
+        blocking: bool,
+    ) -> PyResult<(Call<'py>, Arc<SqlHandle>)> {
+        let subject = Subject { node: Some(self.handle.key), connection: None };
+        let call = Call::begin(py, self.handle.process, subject, blocking)?;
+        Ok((call, self.handle.sql().map_err(|f| f.into_py(py))?))
     }
 
     /// Returns a function that wraps a handle on another database of this node.
@@ -83,21 +98,6 @@ impl NativeNode {
             Success::new(NativeNode { handle: Handle::borrowed(process, key, database.node()) })
         }
     }
-}
-
-/// Starts a read, which stops if it is cancelled.
-fn start_read<F>(
-    py: Python<'_>,
-    call: &CallGuard,
-    options: ReadOptions,
-    work: impl FnOnce(ReadOptions) -> F,
-) -> PyResult<Operation>
-where
-    F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-{
-    let cancel = Cancel::new();
-    let work = work(ReadOptions { cancel: Some(cancel.clone()), ..options });
-    Ok(Operation::start_detached(py, call, work)?.ending_with(move || cancel.cancel()))
 }
 
 #[pymethods]
@@ -129,67 +129,11 @@ impl NativeNode {
     fn check_write_within(&self, py: Python<'_>, enclosing: &NativeTransaction) -> PyResult<()> {
         let (_call, node) = self.begin(py)?;
         // A transaction from before a fork belongs to the parent.
-        let Ok(enclosing) = enclosing.0.get() else { return Ok(()) };
+        let Some(enclosing) = enclosing.core() else { return Ok(()) };
         node.check_write_within(enclosing).map_err(|e| to_py(py, e))
     }
 
-    /// Returns `Result`.
-    fn execute_many(
-        &self,
-        py: Python<'_>,
-        sql: Any<'_, '_>,
-        rows: Any<'_, '_>,
-        options: Options<'_, '_>,
-        blocking: bool,
-    ) -> PyResult<Operation> {
-        let (call, node) = self.begin(py)?;
-        let sql = convert::required_text("sql", sql)?;
-        let rows = convert::parameter_rows(rows)?;
-        let options = write_options(options)?;
-        Operation::start_write(py, &call, blocking, async move {
-            node.execute_many_with(sql, rows, options)
-                .await
-                .map(rows::Result::new)
-                .map(Success::new)
-        })
-    }
-
-    /// Returns `Result`.
-    fn execute(
-        &self,
-        py: Python<'_>,
-        sql: Any<'_, '_>,
-        params: Any<'_, '_>,
-        options: Options<'_, '_>,
-        blocking: bool,
-    ) -> PyResult<Operation> {
-        let (call, node) = self.begin(py)?;
-        let statement = convert::statement(sql, params)?;
-        let options = write_options(options)?;
-        Operation::start_write(py, &call, blocking, async move {
-            node.execute_with(statement, options).await.map(rows::Result::new).map(Success::new)
-        })
-    }
-
-    /// Returns `list[Result]`.
-    fn execute_batch(
-        &self,
-        py: Python<'_>,
-        statements: Any<'_, '_>,
-        options: Options<'_, '_>,
-        blocking: bool,
-    ) -> PyResult<Operation> {
-        let (call, node) = self.begin(py)?;
-        let statements = convert::statements(statements)?;
-        let options = write_options(options)?;
-        Operation::start_write(py, &call, blocking, async move {
-            node.execute_batch_with(statements, options)
-                .await
-                .map(|all| Success::list(all, rows::Result::new))
-        })
-    }
-
-    /// Returns `NativeQueuedWrite`.
+    #[cfg_attr(false, returns = "NativeQueuedWrite")]
     fn enqueue(
         &self,
         py: Python<'_>,
@@ -203,70 +147,14 @@ impl NativeNode {
         queue::enqueue(self.handle.process, &node, statement, options).map_err(|f| f.into_py(py))
     }
 
-    /// Returns `Rows`.
-    fn query(
-        &self,
-        py: Python<'_>,
-        sql: Any<'_, '_>,
-        params: Any<'_, '_>,
-        options: Options<'_, '_>,
-    ) -> PyResult<Operation> {
-        let (call, node) = self.begin(py)?;
-        let statement = convert::statement(sql, params)?;
-        let options = read_options(options)?;
-        Operation::start_inline(py, &call, async move {
-            node.query_with(statement, options).await.map(Rows::new).map(Success::new)
-        })
-    }
-
-    /// A blocking `query`. It runs on the calling thread if it needs no waiting. Returns `Rows`.
-    fn query_wait(
-        &self,
-        py: Python<'_>,
-        sql: Any<'_, '_>,
-        params: Any<'_, '_>,
-        options: Options<'_, '_>,
-    ) -> PyResult<Py<PyAny>> {
-        let (call, node) = self.begin(py)?;
-        let statement = convert::statement(sql, params)?;
-        let options = read_options(options)?;
-        let read = |cancel| {
-            let options = ReadOptions { cancel: Some(cancel), ..options.clone() };
-            node.try_query_blocking(&statement, &options)
-        };
-        match signals::interruptible(py, &call, self.handle.key, read)? {
-            Some(rows) => Ok(Py::new(py, Rows::new(rows))?.into_any()),
-            None => start_read(py, &call, options, async move |options| {
-                node.query_with(statement, options).await.map(Rows::new).map(Success::new)
-            })?
-            .wait(py),
-        }
-    }
-
-    /// Returns `NativeStream`.
-    fn query_stream(
-        &self,
-        py: Python<'_>,
-        sql: Any<'_, '_>,
-        params: Any<'_, '_>,
-        options: Options<'_, '_>,
-    ) -> PyResult<Operation> {
-        let (call, node) = self.begin(py)?;
-        let statement = convert::statement(sql, params)?;
-        let options = read_options(options)?;
-        start_read(py, &call, options, async move |options| {
-            node.query_stream(statement, options).await.map(NativeStream::new).map(Success::new)
-        })
-    }
-
     fn session(&self, py: Python<'_>, options: Options<'_, '_>) -> PyResult<NativeSession> {
         let (_call, node) = self.begin(py)?;
         let options = generated::session_options(options)?;
         let session = node.session(options).map_err(|e| to_py(py, e))?;
-        Ok(NativeSession { own: ProcessLocal::new(session), node: self.handle.key })
+        Ok(NativeSession::new(session, self.handle.key))
     }
 
-    /// Returns `dict[str, Any]`.
+    #[cfg_attr(false, returns = "dict[str, Any]")]
     fn execute_script(
         &self,
         py: Python<'_>,
@@ -281,7 +169,7 @@ impl NativeNode {
         })
     }
 
-    /// Returns `dict[str, Any]`.
+    #[cfg_attr(false, returns = "dict[str, Any]")]
     fn execute_script_file(
         &self,
         py: Python<'_>,
@@ -320,7 +208,7 @@ impl NativeNode {
         Ok(NativeUpload(ProcessLocal::new(node.begin_load())))
     }
 
-    /// Returns `dict[str, Any]`.
+    #[cfg_attr(false, returns = "dict[str, Any]")]
     fn load(&self, py: Python<'_>, path: Any<'_, '_>, key: Any<'_, '_>) -> PyResult<Operation> {
         let (call, node) = self.begin(py)?;
         let path = absolute(convert::path("path", path)?);
@@ -331,11 +219,25 @@ impl NativeNode {
         Ok(Operation::start_detached(py, &call, work)?.ending_with(move || cancel.cancel()))
     }
 
+    /// Begins a transaction that is never retried.
+    fn transaction(&self, py: Python<'_>, options: Options<'_, '_>) -> PyResult<NativeTransaction> {
+        let (_call, own) = self.call(py, true)?;
+        if options.contains(intern!(py, "retries"))? {
+            return Err(crate::options::unknown("retries"));
+        }
+        let options = generated::transaction_options(options)?;
+        let read_only = options.read_only;
+        let begun = database(&own).begin(options).map_err(|e| to_py(py, e))?;
+        Ok(NativeTransaction::of_node(begun, Some(self.handle.key), read_only))
+    }
+
     /// Creates the retry state of a transaction.
     fn attempts(&self, py: Python<'_>, options: Options<'_, '_>) -> PyResult<NativeAttempts> {
         let (_call, node) = self.begin(py)?;
         let options = generated::transaction_options(options)?;
-        Ok(NativeAttempts(ProcessLocal::new(node.attempts(options))))
+        let read_only = options.read_only;
+        let own = ProcessLocal::new(node.attempts(options));
+        Ok(NativeAttempts { own, node: self.handle.key, read_only })
     }
 
     fn status<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
@@ -384,7 +286,7 @@ impl NativeNode {
             // At exit the nodes are being closed already.
             Some(closing) if !process.stopping() => {
                 let operation = Operation::start(process, closing).map_err(|f| f.into_py(py))?;
-                if signals::handled_in_read_of(self.handle.key) {
+                if signals::has_paused_node(self.handle.key) {
                     return Ok(Operation::ended(process, Ok(Success::Done)));
                 }
                 Ok(operation)

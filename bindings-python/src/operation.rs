@@ -2,26 +2,25 @@
 //! Cancellation stops reads and `open`; other operations run to completion.
 
 use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
+use quorumlite::host::Runtime;
 use tokio::task::AbortHandle;
 
 use crate::delivery::Target;
 use crate::errors::Failure;
 use crate::lock::lock;
 use crate::outcome::{Outcome, Success};
-use crate::poll::Poller;
 use crate::process::{CallGuard, Process};
 
 /// How often a waiting thread checks for signals (Ctrl-C).
 const SIGNAL_SLICE: Duration = Duration::from_millis(100);
-
-/// How long the calling thread drives an operation before the runtime takes over. Signal handlers
-/// run only after that, because they may wait for something that the operation holds.
-const BLOCKING_LIMIT: Duration = Duration::from_millis(20);
 
 enum State {
     Running,
@@ -132,35 +131,6 @@ impl Operation {
         Self::start(call.process(), work).map_err(|f| f.into_py(py))
     }
 
-    /// Like [`Operation::start_detached`]. If it `blocks`, the calling thread polls `work` for up to
-    /// [`BLOCKING_LIMIT`] first.
-    pub(crate) fn start_write<F>(
-        py: Python<'_>,
-        call: &CallGuard,
-        blocks: bool,
-        work: F,
-    ) -> PyResult<Self>
-    where
-        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-    {
-        let process = call.process();
-        if !blocks || process.stopping() {
-            return Self::start_detached(py, call, work);
-        }
-        let mut poller = Poller::new(process, work);
-        // The write has begun, and others may wait for it. So it continues without the GIL, and even
-        // if the interpreter is exiting by then.
-        let started = call.without_gil(py, move || {
-            if let Some(outcome) = poller.block(BLOCKING_LIMIT) {
-                return Ok(Self::ended(process, outcome));
-            }
-            let work = poller.into_future();
-            let work = async move { work.await.map_err(Failure::from) };
-            Self::spawn(process, work).map(|(operation, _)| operation)
-        });
-        started.map_err(|f| f.into_py(py))
-    }
-
     /// Like [`Operation::start`], but cancellation drops `work`.
     pub(crate) fn start_abandonable<F>(process: &'static Process, work: F) -> Result<Self, Failure>
     where
@@ -177,41 +147,24 @@ impl Operation {
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
     {
-        Self::start_with(py, call, false, work)
-    }
-
-    /// Like [`Operation::start_inline`]. If it `blocks`, the calling thread keeps polling for up to
-    /// [`BLOCKING_LIMIT`].
-    pub(crate) fn start_with<F>(
-        py: Python<'_>,
-        call: &CallGuard,
-        blocks: bool,
-        work: F,
-    ) -> PyResult<Self>
-    where
-        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
-    {
         let process = call.process();
-        check_running(process).map_err(|f| f.into_py(py))?;
-        let mut poller = Poller::new(process, work);
-        // Spawn without the GIL too: other transactions may be waiting for this future.
+        let mut work = Box::pin(work);
+        // Spawn without the GIL too: others may be waiting for this future.
         let started = call.without_gil(py, move || {
-            let outcome = if blocks { poller.block(BLOCKING_LIMIT) } else { poller.poll() };
-            if let Some(outcome) = outcome {
+            check_running(process)?;
+            if let Some(outcome) = poll_once(process.runtime()?, work.as_mut()) {
                 return Ok(Self::ended(process, outcome));
             }
-            let work = poller.into_future();
             Self::start_abandonable(process, async move { work.await.map_err(Failure::from) })
         });
-        let operation = started.map_err(|f| f.into_py(py))?;
-        if blocks && operation.end.is_some() {
-            // Python would raise before the caller has the operation and can cancel it.
-            py.check_signals().inspect_err(|_| operation.cancel())?;
-        }
-        Ok(operation)
+        started.map_err(|f| f.into_py(py))
     }
 
-    fn spawn<F>(process: &'static Process, work: F) -> Result<(Self, AbortHandle), Failure>
+    /// Starts `work` even if the interpreter is exiting: it has begun, and others may wait for it.
+    pub(crate) fn spawn<F>(
+        process: &'static Process,
+        work: F,
+    ) -> Result<(Self, AbortHandle), Failure>
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
@@ -236,6 +189,19 @@ impl Operation {
 
     fn taken() -> PyErr {
         PyRuntimeError::new_err("the result of this operation was already taken")
+    }
+}
+
+/// Returns `None` if `work` is pending. Nothing wakes it until it is spawned.
+pub(crate) fn poll_once<T>(
+    runtime: &Runtime,
+    work: Pin<&mut (impl Future<Output = quorumlite::Result<T>> + ?Sized)>,
+) -> Option<Result<T, Failure>> {
+    let _context = runtime.enter();
+    match catch_unwind(AssertUnwindSafe(|| work.poll(&mut Context::from_waker(Waker::noop())))) {
+        Ok(Poll::Ready(result)) => Some(result.map_err(Failure::from)),
+        Ok(Poll::Pending) => None,
+        Err(_) => Some(Err(Failure::Panic)),
     }
 }
 

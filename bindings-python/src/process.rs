@@ -126,6 +126,11 @@ impl Process {
         self.runtime.get().ok_or(Failure::Panic)
     }
 
+    /// As [`Process::runtime`], without the system call that finds out whether it is lost.
+    pub(crate) fn unchecked_runtime(&self) -> Result<&Runtime, Failure> {
+        self.runtime.get().map_or_else(|| self.runtime(), Ok)
+    }
+
     /// Starts the delivery thread. CallGuard it before setting a target, so that the caller sees
     /// any failure.
     pub(crate) fn start_delivery(&'static self) -> Result<(), Failure> {

@@ -1,111 +1,90 @@
 //! [`NativeSession`]: the core's sessions, behind the same checks as a node.
 
 use pyo3::prelude::*;
-use pyo3::types::PyTuple;
 use quorumlite::{Session, StatementInfo};
+use quorumlite_ffi::SqlHandle;
 
+use crate::answer::{Answer, Done, IfAbandoned};
+use crate::connection::Connection;
 use crate::convert::{self, Any};
-use crate::local::ProcessLocal;
-use crate::operation::Operation;
-use crate::outcome::Success;
-use crate::signals;
-use crate::transaction::{statement_result, statement_results};
 
-/// The native side of a session. When dropped, it rolls back.
+/// The native side of a session, whose SQL calls are in `sql.rs`. When dropped, it rolls back.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeSession {
-    pub(crate) own: ProcessLocal<Session>,
-    /// The key of its node.
-    pub(crate) node: u64,
+pub(crate) struct NativeSession(pub(crate) Connection);
+
+/// The fields of `quorumlite.StatementInfo`.
+#[derive(IntoPyObject)]
+struct Described(Vec<Option<String>>, Vec<Column>, bool, String);
+
+type Column = (String, Option<String>, Option<String>, Option<String>, Option<String>);
+
+impl NativeSession {
+    pub(crate) fn new(session: Session, node: u64) -> Self {
+        NativeSession(Connection::new(SqlHandle::Session(session), Some(node)))
+    }
+
+    fn read<T>(&self, py: Python<'_>, getter: fn(&Session) -> T) -> PyResult<T> {
+        self.0.own.begin(py).map(|(_call, own)| getter(session(&own)))
+    }
+}
+
+fn session(handle: &SqlHandle) -> &Session {
+    let SqlHandle::Session(session) = handle else { unreachable!("see `new`") };
+    session
 }
 
 #[pymethods]
 impl NativeSession {
-    /// If it is `blocking`, the statement runs on the calling thread where possible.
-    /// Returns `TransactionResult`.
-    fn execute(
+    fn describe(
         &self,
         py: Python<'_>,
         sql: Any<'_, '_>,
-        params: Any<'_, '_>,
         blocking: bool,
-    ) -> PyResult<Operation> {
-        let (call, session) = self.own.begin(py)?;
-        let statement = convert::statement(sql, params)?;
-        let read = |cancel| session.try_query_blocking(&statement, cancel);
-        if blocking
-            && !session.in_transaction()
-            && let Some(result) = signals::interruptible(py, &call, self.node, read)?
-        {
-            return Ok(Operation::ended(call.process(), Ok(statement_result(result))));
-        }
-        Operation::start_with(py, &call, blocking, async move {
-            session.execute(statement.sql, statement.params).await.map(statement_result)
-        })
-    }
-
-    /// Returns `list[TransactionResult]`.
-    fn execute_batch(&self, py: Python<'_>, statements: Any<'_, '_>) -> PyResult<Operation> {
-        let (_call, session) = self.own.begin(py)?;
-        let statements = convert::statements(statements)?;
-        self.own
-            .run(py, async move { session.execute_batch(statements).await.map(statement_results) })
-    }
-
-    /// Returns `tuple[tuple[str | None, ...], tuple[Any, ...], bool, str]`.
-    fn describe(&self, py: Python<'_>, sql: Any<'_, '_>) -> PyResult<Operation> {
-        let (_call, session) = self.own.begin(py)?;
+    ) -> PyResult<Answer<Described>> {
+        let (call, own) = self.0.call(py, blocking)?;
         let sql = convert::statement(sql, py.None().bind(py))?.sql;
-        self.own.run(py, async move {
-            session.describe(sql).await.map(|info| Success::custom(move |py| described(py, info)))
-        })
+        call.run(IfAbandoned::Stop, async move { session(&own).describe(sql).await.map(described) })
     }
 
-    fn close(&self, py: Python<'_>) -> PyResult<Operation> {
-        self.own.finish(py, async |session| {
-            session.close().await;
-            Ok(Success::Done)
-        })
+    fn close(&self, py: Python<'_>, blocking: bool) -> PyResult<Answer<Done>> {
+        let (call, own) = self.0.call(py, blocking)?;
+        call.end(async move { session(&own).close().await })
     }
 
     #[getter]
     fn in_transaction(&self, py: Python<'_>) -> PyResult<bool> {
-        self.own.begin(py).map(|(_call, session)| session.in_transaction())
+        self.read(py, Session::in_transaction)
     }
 
     #[getter]
     fn last_insert_rowid(&self, py: Python<'_>) -> PyResult<i64> {
-        self.own.begin(py).map(|(_call, session)| session.last_insert_rowid())
+        self.read(py, Session::last_insert_rowid)
     }
 
     #[getter]
     fn changes(&self, py: Python<'_>) -> PyResult<u64> {
-        self.own.begin(py).map(|(_call, session)| session.changes())
+        self.read(py, Session::changes)
     }
 
     #[getter]
     fn total_changes(&self, py: Python<'_>) -> PyResult<u64> {
-        self.own.begin(py).map(|(_call, session)| session.total_changes())
+        self.read(py, Session::total_changes)
     }
 
     #[getter]
     fn index(&self, py: Python<'_>) -> PyResult<u64> {
-        self.own.begin(py).map(|(_call, session)| session.index())
+        self.read(py, Session::index)
     }
 
     /// Whether the caller is a child of the process that opened it.
     #[getter]
     fn forked(&self) -> bool {
-        self.own.process.forked()
+        self.0.own.process.forked()
     }
 }
 
-/// The fields of `quorumlite.StatementInfo`.
-fn described(py: Python<'_>, info: StatementInfo) -> PyResult<Py<PyAny>> {
+fn described(info: StatementInfo) -> Described {
     let columns =
         info.columns.into_iter().map(|c| (c.name, c.declared_type, c.origin, c.table, c.database));
-    let columns = PyTuple::new(py, columns.collect::<Vec<_>>())?;
-    let parameters = PyTuple::new(py, info.parameters)?;
-    let fields = (parameters, columns, info.read_only, info.tail).into_pyobject(py)?;
-    Ok(fields.into_any().unbind())
+    Described(info.parameters, columns.collect(), info.read_only, info.tail)
 }

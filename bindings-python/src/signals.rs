@@ -1,68 +1,87 @@
-//! Runs Python's signal handlers while SQLite executes a read on the calling thread.
+//! Runs Python's signal handlers on top of a call that blocks the thread, even within a statement.
+//!
+//! The call is paused meanwhile and keeps what it holds, so a handler must not wait for it.
 
-use std::cell::RefCell;
-use std::sync::{Arc, Mutex};
+use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use pyo3::prelude::*;
-use quorumlite::Cancel;
+use crate::errors::Failure;
+use crate::process::{CallGuard, Process};
 
-use crate::lock::lock;
-use crate::process::{CallGuard, Process, detached};
+/// What a call may hold.
+#[derive(Clone, Copy)]
+pub(crate) struct Subject {
+    /// The key of its node. `None` stands for every node.
+    pub(crate) node: Option<u64>,
+    /// Identifies the connection of a transaction, a session or a stream.
+    pub(crate) connection: Option<usize>,
+}
+
+/// Why a call has no result.
+pub(crate) struct Stopped {
+    pub(crate) cause: Failure,
+    /// Its future may be polled again.
+    pub(crate) is_unfinished: bool,
+}
 
 thread_local! {
-    /// The nodes that this thread reads from while it runs handlers, by their keys.
-    static READING: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
+    /// The call that runs. A stale value is never read.
+    static RUNNING: Cell<Option<(&'static Process, Subject)>> = const { Cell::new(None) };
+    /// Why that call is stopping.
+    static CAUSE: Cell<Option<Failure>> = const { Cell::new(None) };
+    /// The calls below the handlers that run.
+    static PAUSED: RefCell<Vec<Subject>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Runs a `read` of the node `key` on this thread, without the GIL. An exception from a signal
-/// handler cancels it, and is the result.
-pub(crate) fn interruptible<T: Send>(
-    py: Python<'_>,
-    call: &CallGuard,
-    key: u64,
-    read: impl FnOnce(Cancel) -> quorumlite::Result<T> + Send,
-) -> PyResult<T> {
-    let raised = Arc::new(Mutex::new(None));
-    let cancel = cancel_on_signal(call.process(), key, raised.clone());
-    let result = detached(py, call, || read(cancel));
-    lock(&raised).take().map_or(result, Err)
-}
-
-/// Cancels this thread's read of the node `key` if a signal handler raises. The exception is
-/// stored in `raised`.
-fn cancel_on_signal(
+/// Runs `call` on this thread, which has entered the runtime and released the GIL.
+pub(crate) fn block_on<T>(
     process: &'static Process,
-    key: u64,
-    raised: Arc<Mutex<Option<PyErr>>>,
-) -> Cancel {
-    Cancel::with_check(move || {
-        // At exit the node is being closed, which ends the read.
-        if process.stopping() {
-            return true;
-        }
-        let result = process.calls.with_gil(|py| check(py, key));
-        let should_continue = result.is_ok();
-        if let Err(error) = result {
-            *lock(&raised) = Some(error);
-        }
-        should_continue
-    })
-}
-
-fn check(py: Python<'_>, key: u64) -> PyResult<()> {
-    struct Reading;
-    impl Drop for Reading {
-        fn drop(&mut self) {
-            READING.with_borrow_mut(Vec::pop);
-        }
+    subject: Subject,
+    call: impl Future<Output = T>,
+) -> Result<T, Stopped> {
+    RUNNING.set(Some((process, subject)));
+    let ended =
+        catch_unwind(AssertUnwindSafe(|| quorumlite_ffi::block_on(call, Some(should_stop))));
+    match (ended, CAUSE.take()) {
+        (Ok(Some(value)), None) => Ok(value),
+        (ended, cause) => Err(Stopped {
+            cause: cause.unwrap_or(Failure::Panic),
+            is_unfinished: matches!(ended, Ok(None)),
+        }),
     }
-    READING.with_borrow_mut(|nodes| nodes.push(key));
-    let _reading = Reading;
-    py.check_signals()
 }
 
-/// Whether the caller is such a handler, on top of a read of the node `key`. Closing that node
-/// waits for its reads, but this one continues only when the handler has returned.
-pub(crate) fn handled_in_read_of(key: u64) -> bool {
-    READING.with_borrow(|nodes| nodes.contains(&key))
+fn should_stop() -> bool {
+    let Some((process, subject)) = RUNNING.get() else { return false };
+    let cause = CAUSE.take().or_else(|| check(process, subject).err());
+    // The handlers may have made calls.
+    RUNNING.set(Some((process, subject)));
+    let stops = cause.is_some();
+    CAUSE.set(cause);
+    stops
+}
+
+fn check(process: &'static Process, subject: Subject) -> Result<(), Failure> {
+    // This fails once the interpreter's exit waits for the thread.
+    let _call = CallGuard::begin(process)?;
+    process.runtime()?;
+    PAUSED.with_borrow_mut(|paused| paused.push(subject));
+    let handled = process.calls.with_gil(|py| py.check_signals());
+    PAUSED.with_borrow_mut(Vec::pop);
+    handled.map_err(Failure::Raised)?;
+    if process.forked() { Err(Failure::Forked) } else { Ok(()) }
+}
+
+/// Whether the caller is a handler on top of a call to the node `key`, which closing waits for.
+pub(crate) fn has_paused_node(key: u64) -> bool {
+    has_paused(|paused| paused.node.is_none_or(|node| node == key))
+}
+
+/// Whether the caller is a handler on top of a call on the connection of `subject`.
+pub(crate) fn has_paused_connection(subject: Subject) -> bool {
+    subject.connection.is_some() && has_paused(|paused| paused.connection == subject.connection)
+}
+
+fn has_paused(matches: impl Fn(&Subject) -> bool) -> bool {
+    PAUSED.with_borrow(|paused| paused.iter().any(matches))
 }

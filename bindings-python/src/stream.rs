@@ -6,41 +6,53 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
 use quorumlite::{EventStream, RowStream};
 
+use crate::answer::{Answer, IfAbandoned};
 use crate::gc::converting;
 use crate::generated::Event;
 use crate::local::ProcessLocal;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::Rows;
+use crate::signals::Subject;
 
 /// The native side of a stream of rows. When dropped, it ends the read.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeStream(ProcessLocal<RowStream>);
+pub(crate) struct NativeStream(ProcessLocal<RowStream>, Subject);
 
 impl NativeStream {
-    /// A stream of this process.
-    pub(crate) fn new(rows: RowStream) -> Self {
-        NativeStream(ProcessLocal::new(rows))
+    /// A stream of this process. It shares the connection of `source`, if that has one.
+    pub(crate) fn new(rows: RowStream, source: Subject) -> Self {
+        let own = ProcessLocal::new(rows);
+        let connection = source.connection.or(Some(own.id()));
+        NativeStream(own, Subject { connection, ..source })
     }
 }
 
 #[pymethods]
 impl NativeStream {
-    /// Returns `tuple[str, ...]`: the names of the columns, in order.
+    /// Returns the names of the columns, in order.
+    #[cfg_attr(false, returns = "tuple[str, ...]")]
     #[getter]
     fn columns<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
         let rows = self.0.get().map_err(|f| f.into_py(py))?;
         converting(py, || PyTuple::new(py, rows.columns().iter()))
     }
 
-    /// Returns `Rows | None`: at most `most` rows, or None at the end.
-    fn next_rows(&self, py: Python<'_>, most: usize) -> PyResult<Operation> {
-        let (_call, abandoned) = self.0.begin(py)?;
-        let operation = self.0.finish(py, async move |rows| {
-            rows.next_rows(most).await.map(|rows| Success::new(rows.map(Rows::new)))
-        })?;
-        // Cancellation closes the stream, because the rows in flight are lost.
-        Ok(operation.ending_with(move || abandoned.close()))
+    /// At most `most` rows, or None at the end.
+    fn next_rows(
+        &self,
+        py: Python<'_>,
+        most: usize,
+        blocking: bool,
+    ) -> PyResult<Answer<Option<Rows>>> {
+        let (call, rows) = self.0.call(py, self.1, blocking)?;
+        let abandoned = rows.clone();
+        let work = async move { Ok(rows.next_rows(most).await?.map(Rows::new)) };
+        Ok(match call.run(IfAbandoned::Continue, work)? {
+            // Cancellation closes the stream, because the rows in flight are lost.
+            Answer::Later(rest) => Answer::Later(rest.ending_with(move || abandoned.close())),
+            ready => ready,
+        })
     }
 
     /// Ends the read. Further calls do nothing, also in a child of the process.

@@ -3,151 +3,120 @@
 
 use pyo3::prelude::*;
 use quorumlite::{Attempts, Transaction};
+use quorumlite_ffi::SqlHandle;
 
-use crate::convert::{self, Any};
+use crate::answer::{Answer, Done, IfAbandoned};
+use crate::connection::Connection;
 use crate::errors::to_py;
 use crate::local::ProcessLocal;
 use crate::operation::Operation;
 use crate::outcome::Success;
 use crate::rows::Rows;
-use crate::stream::NativeStream;
 
-/// The native side of a transaction. When dropped, it is rolled back.
+/// The native side of a transaction, whose SQL calls are in `sql.rs`. When dropped, it is rolled back.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeTransaction(pub(crate) ProcessLocal<Transaction>);
+pub(crate) struct NativeTransaction {
+    pub(crate) connection: Connection,
+    #[pyo3(get)]
+    read_only: bool,
+}
 
 impl NativeTransaction {
-    /// A transaction of this process.
+    /// A transaction of this process that may write.
     pub(crate) fn new(transaction: Transaction) -> Self {
-        NativeTransaction(ProcessLocal::new(transaction))
+        Self::of_node(transaction, None, false)
     }
+
+    pub(crate) fn of_node(transaction: Transaction, node: Option<u64>, read_only: bool) -> Self {
+        let connection = Connection::new(SqlHandle::Transaction(transaction), node);
+        NativeTransaction { connection, read_only }
+    }
+
+    /// `None` in a child of the process that began it.
+    pub(crate) fn core(&self) -> Option<&Transaction> {
+        self.connection.own.get().ok().map(transaction)
+    }
+}
+
+fn transaction(handle: &SqlHandle) -> &Transaction {
+    let SqlHandle::Transaction(transaction) = handle else { unreachable!("see `of_node`") };
+    transaction
 }
 
 #[pymethods]
 impl NativeTransaction {
-    /// Returns `Rows`.
-    fn query(
-        &self,
-        py: Python<'_>,
-        sql: Any<'_, '_>,
-        params: Any<'_, '_>,
-        blocking: bool,
-    ) -> PyResult<Operation> {
-        let (call, tx) = self.0.begin(py)?;
-        let statement = convert::statement(sql, params)?;
-        Operation::start_with(py, &call, blocking, async move {
-            tx.query(statement.sql, statement.params).await.map(Rows::new).map(Success::new)
-        })
-    }
-
-    /// Returns `NativeStream`.
-    fn query_stream(
-        &self,
-        py: Python<'_>,
-        sql: Any<'_, '_>,
-        params: Any<'_, '_>,
-    ) -> PyResult<Operation> {
-        let (_call, tx) = self.0.begin(py)?;
-        let statement = convert::statement(sql, params)?;
-        self.0.run(py, async move {
-            tx.query_stream(statement.sql, statement.params)
-                .await
-                .map(NativeStream::new)
-                .map(Success::new)
-        })
-    }
-
-    /// Returns `TransactionResult`.
-    fn execute(
-        &self,
-        py: Python<'_>,
-        sql: Any<'_, '_>,
-        params: Any<'_, '_>,
-        blocking: bool,
-    ) -> PyResult<Operation> {
-        let (call, tx) = self.0.begin(py)?;
-        let statement = convert::statement(sql, params)?;
-        Operation::start_with(py, &call, blocking, async move {
-            tx.execute(statement.sql, statement.params).await.map(statement_result)
-        })
-    }
-
-    /// Returns `list[TransactionResult]`.
-    fn execute_batch(&self, py: Python<'_>, statements: Any<'_, '_>) -> PyResult<Operation> {
-        let (_call, tx) = self.0.begin(py)?;
-        let statements = convert::statements(statements)?;
-        self.0.run(py, async move { tx.execute_batch(statements).await.map(statement_results) })
-    }
-
-    /// Returns `TransactionResult`.
-    fn execute_many(
-        &self,
-        py: Python<'_>,
-        sql: Any<'_, '_>,
-        rows: Any<'_, '_>,
-    ) -> PyResult<Operation> {
-        let (_call, tx) = self.0.begin(py)?;
-        let sql = convert::required_text("sql", sql)?;
-        let rows = convert::parameter_rows(rows)?;
-        self.0.run(py, async move { tx.execute_many(sql, rows).await.map(statement_result) })
-    }
-
     /// The name of its database.
     #[getter]
     fn database(&self, py: Python<'_>) -> PyResult<String> {
-        self.0.begin(py).map(|(_call, tx)| tx.database().to_owned())
+        self.connection.own.begin(py).map(|(_call, own)| transaction(&own).database().to_owned())
     }
 
-    /// Returns `int`: the number for `end_savepoint`.
-    fn begin_savepoint(&self, py: Python<'_>) -> PyResult<Operation> {
-        let (_call, tx) = self.0.begin(py)?;
-        self.0.run(py, async move { tx.begin_savepoint().await.map(Success::new) })
+    /// The result is the number for `end_savepoint`.
+    fn begin_savepoint(&self, py: Python<'_>, blocking: bool) -> PyResult<Answer<u64>> {
+        let (call, own) = self.connection.call(py, blocking)?;
+        call.run(IfAbandoned::Stop, async move { transaction(&own).begin_savepoint().await })
     }
 
-    fn end_savepoint(&self, py: Python<'_>, number: u64, keep: bool) -> PyResult<Operation> {
-        let (_call, tx) = self.0.begin(py)?;
-        self.0.run(py, async move { tx.end_savepoint(number, keep).await.map(|()| Success::Done) })
-    }
-
-    /// Returns `int`.
-    fn commit(&self, py: Python<'_>) -> PyResult<Operation> {
-        self.0.finish(py, async |tx| tx.commit().await.map(Success::new))
-    }
-
-    fn rollback(&self, py: Python<'_>) -> PyResult<Operation> {
-        self.0.finish(py, async |tx| {
-            tx.rollback().await;
-            Ok(Success::Done)
+    fn end_savepoint(
+        &self,
+        py: Python<'_>,
+        number: u64,
+        keep: bool,
+        blocking: bool,
+    ) -> PyResult<Answer<Done>> {
+        let (call, own) = self.connection.call(py, blocking)?;
+        call.run(IfAbandoned::Stop, async move {
+            transaction(&own).end_savepoint(number, keep).await.map(|()| Done)
         })
+    }
+
+    fn commit(&self, py: Python<'_>, blocking: bool) -> PyResult<Answer<u64>> {
+        let (call, own) = self.connection.call(py, blocking)?;
+        if !self.read_only {
+            call.check_descriptors()?;
+        }
+        call.run(IfAbandoned::Continue, async move { transaction(&own).commit().await })
+    }
+
+    fn rollback(&self, py: Python<'_>, blocking: bool) -> PyResult<Answer<Done>> {
+        let (call, own) = self.connection.call(py, blocking)?;
+        call.end(async move { transaction(&own).rollback().await })
     }
 
     /// Whether the caller is a child of the process that began it.
     #[getter]
     fn forked(&self) -> bool {
-        self.0.process.forked()
+        self.connection.own.process.forked()
     }
 }
 
 /// Tracks the retries of a transaction.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeAttempts(pub(crate) ProcessLocal<Attempts>);
+pub(crate) struct NativeAttempts {
+    pub(crate) own: ProcessLocal<Attempts>,
+    /// The key of its node.
+    pub(crate) node: u64,
+    pub(crate) read_only: bool,
+}
 
 #[pymethods]
 impl NativeAttempts {
     fn begin(&self, py: Python<'_>) -> PyResult<NativeTransaction> {
-        let (_call, attempts) = self.0.begin(py)?;
-        attempts.begin().map(NativeTransaction::new).map_err(|e| to_py(py, e))
+        let (_call, attempts) = self.own.begin(py)?;
+        let begun = attempts.begin().map_err(|e| to_py(py, e))?;
+        Ok(NativeTransaction::of_node(begun, Some(self.node), self.read_only))
     }
 
-    /// Returns `bool`: whether to run it again after that transaction.
+    /// Returns whether to run it again after that transaction.
+    #[cfg_attr(false, returns = "bool")]
     fn prepare_retry(
         &self,
         py: Python<'_>,
         ended: &Bound<'_, NativeTransaction>,
     ) -> PyResult<Operation> {
-        let (_call, ended) = ended.get().0.begin(py)?;
-        self.0.finish(py, async move |attempts| {
-            Ok(Success::new(attempts.prepare_retry(&ended).await))
+        let (_call, ended) = ended.get().connection.own.begin(py)?;
+        self.own.finish(py, async move |attempts| {
+            Ok(Success::new(attempts.prepare_retry(transaction(&ended)).await))
         })
     }
 }
@@ -155,15 +124,7 @@ impl NativeAttempts {
 /// The result of a statement in a transaction or session. In an optimistic transaction, reading a
 /// counter before the commit can cause a conflict.
 #[pyclass(frozen, module = "quorumlite")]
-pub(crate) struct TransactionResult(quorumlite::TransactionResult);
-
-pub(crate) fn statement_result(result: quorumlite::TransactionResult) -> Success {
-    Success::new(TransactionResult(result))
-}
-
-pub(crate) fn statement_results(results: Vec<quorumlite::TransactionResult>) -> Success {
-    Success::list(results, TransactionResult)
-}
+pub(crate) struct TransactionResult(pub(crate) quorumlite::TransactionResult);
 
 #[pymethods]
 impl TransactionResult {

@@ -176,10 +176,14 @@ def test_an_abandoned_stream_never_looks_complete(tmp_path: Path) -> None:
             assert [getattr(e, "code", e) for e in ends] == ["CANCELLED"] * 6
 
             # Cancelled when its rows have come, and before it runs again.
-            rows = await node.query_stream(NUMBERS, [100_000])
-            waiting = asyncio.ensure_future(rows.__anext__())
-            await asyncio.sleep(0)
-            future = waiting._fut_waiter  # type: ignore[attr-defined]
+            rows = await node.query_stream(NUMBERS, [10_000_000])
+            while True:
+                waiting = asyncio.ensure_future(rows.__anext__())
+                await asyncio.sleep(0)
+                # Rows that have been computed already need no waiting.
+                if (future := waiting._fut_waiter) is not None:  # type: ignore[attr-defined]
+                    break
+                await waiting
             while not future.done():
                 await asyncio.sleep(0)
             waiting.cancel()

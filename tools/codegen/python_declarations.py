@@ -14,10 +14,13 @@ from style import translate
 
 RESULT_TYPES = {
     **dict.fromkeys(["u32", "u64", "usize", "i32", "i64"], "int"),
-    **dict.fromkeys(["Bound", "Py", "PyResult"], "{}"),
+    **dict.fromkeys(["Answer", "Bound", "Py", "PyResult"], "{}"),
     **dict.fromkeys(["String", "OsString", "PathBuf"], "str"),
     "[]": "bytes",
     "unit": "None",
+    "Done": "None",
+    "Written": "Any",
+    "Described": "tuple[Any, ...]",
     "()": "tuple[{}]",
     "Vec": "list[{}]",
     "Option": "{} | None",

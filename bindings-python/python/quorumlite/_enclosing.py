@@ -3,7 +3,7 @@
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from contextvars import ContextVar
 
 from ._quorumlite import NativeNode, NativeTransaction
@@ -16,10 +16,12 @@ _OPEN: ContextVar[tuple[tuple[object, NativeTransaction], ...]] = ContextVar("op
 def _caller() -> object:
     """Return the current task, or else the current thread."""
     for library in ("trio.lowlevel", "asyncio"):
-        # The library may not be running, not be imported, or be midway through its import.
-        with suppress(RuntimeError, KeyError, AttributeError):
-            if task := sys.modules[library].current_task():
+        try:
+            if library in sys.modules and (task := sys.modules[library].current_task()):
                 return task
+        except RuntimeError, KeyError, AttributeError:
+            # The library is not running, or is midway through its import.
+            continue
     return threading.current_thread()
 
 

@@ -59,14 +59,37 @@ def resolve(items: list[tuple[Future, Any, BaseException | None]]) -> None:
 def _in_trio() -> bool:
     # trio imports sniffio, which identifies the current task's library even if one runs on top of
     # the other. Another thread may be midway through importing them.
-    sniffio = sys.modules.get("sniffio") if sys.modules.get("trio") else None
-    whose = getattr(sniffio, "current_async_library", None)
+    if not sys.modules.get("trio"):
+        return False
+    whose = getattr(sys.modules.get("sniffio"), "current_async_library", None)
     if whose is None:
         return False
     try:
         return bool(whose() == "trio")
     except RuntimeError:  # sniffio.AsyncLibraryNotFoundError
         return False
+
+
+async def call[T](
+    start: Callable[..., T],
+    *arguments: object,
+    even_if_cancelled: bool = False,
+    shielded: bool = False,
+) -> T:
+    """As ``run``, for a native function whose last parameter is ``blocking``.
+
+    Without blocking, it returns its result if it has that at once, and otherwise an operation.
+    """
+    if _in_trio():
+        from . import _trio
+
+        return await _trio.run(start, (*arguments, False), even_if_cancelled or shielded, shielded)
+    loop = _running_loop()
+    answer = start(*arguments, False)
+    if not isinstance(answer, Operation):
+        return answer
+    result: T = await (_yield_then_return(answer) if answer.done else _deliver(answer, loop))
+    return result
 
 
 def run[T](
@@ -86,8 +109,16 @@ def run[T](
         from . import _trio
 
         return _trio.run(start, arguments, even_if_cancelled or shielded, shielded)
+    loop = _running_loop()
+    operation = start(*arguments)
+    if quick and operation.done:
+        return _yield_then_return(operation)
+    return _deliver(operation, loop)
+
+
+def _running_loop() -> asyncio.AbstractEventLoop:
     try:
-        loop = asyncio.get_running_loop()
+        return asyncio.get_running_loop()
     except RuntimeError:
         raise InterfaceError(
             "no asyncio or trio event loop is running, so nothing was done; call it in a "
@@ -95,9 +126,9 @@ def run[T](
             kind="Interface",
             code="NO_EVENT_LOOP",
         ) from None
-    operation = start(*arguments)
-    if quick and operation.done:
-        return _yield_then_return(operation)
+
+
+def _deliver[T](operation: Operation[T], loop: asyncio.AbstractEventLoop) -> asyncio.Future[T]:
     future: asyncio.Future[T] = loop.create_future()
     operation.deliver(loop, future)
     # Cancellation stops a read; a write continues.

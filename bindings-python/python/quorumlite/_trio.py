@@ -54,7 +54,7 @@ _loop: trio.lowlevel.RunVar[_Loop] = trio.lowlevel.RunVar("quorumlite")
 
 
 async def run[T](
-    start: Callable[..., Operation[T]],
+    start: Callable[..., Operation[T] | T],
     arguments: tuple[object, ...],
     even_if_cancelled: bool,
     shielded: bool,
@@ -67,8 +67,11 @@ async def run[T](
     except LookupError:
         loop = _Loop()
         _loop.set(loop)
-    waiting = _Waiting()
     operation = start(*arguments)
+    if not isinstance(operation, Operation):
+        await trio.lowlevel.cancel_shielded_checkpoint()
+        return operation
+    waiting = _Waiting()
     operation.deliver(loop, waiting)
 
     def abort(_raise_cancel: object) -> trio.lowlevel.Abort:

@@ -12,11 +12,10 @@ from .._enclosing import check_write
 from .._errors import ConflictError
 from .._generated import BackupProgress, BackupSummary, ScriptSummary
 from .._migrations import MigrationReport, Migrations, native_migrations
-from .._quorumlite import NativeAttempts, Result, Row, Rows
+from .._quorumlite import NativeNode, Result, Row, Rows
 from .._request import WatchRequest
 from .._results import first_row, first_value
-from .._tasks import IS_ASYNC, MaybeAwaitable, run
-from .._tracing import Tracer, listed
+from .._tasks import MaybeAwaitable, run
 from .._types import Params, Path, Statement
 from .backup import load_backup, write_backup
 from .feed import AsyncFeedMethods
@@ -24,8 +23,9 @@ from .migrations import run_migrator
 from .outbox import AsyncOutbox
 from .queue import AsyncQueuedWrite
 from .session import AsyncSession
+from .sql import AsyncSqlHandle
 from .streams import AsyncRowStream, AsyncWatch
-from .transaction import BLOCKING, AsyncTransaction
+from .transaction import AsyncTransaction
 from .verbs import AsyncDatabaseVerbs
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 
 @core.document_options
-class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
+class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseVerbs):
     """One of a node's SQLite databases. An ``AsyncNode`` is also its own database ``main``.
 
     It is cheap to get one for each request, it needs no ``close``, and any number of threads and
@@ -52,10 +52,8 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
     ``account(id, balance)`` with the row ``(1, 100)``.
     """
 
-    __slots__ = ("__weakref__", "_tracer")
+    __slots__ = ("__weakref__",)
     _CREATED_BY = "await node.database(name)"
-
-    _tracer: Tracer
 
     @property
     def name(self) -> str:
@@ -101,9 +99,8 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             >>> result.rows_affected, result.last_insert_rowid
             (1, 2)
         """
-        with self._tracer.trace(sql):
-            self._check_write()
-            return await run(self._native.execute, sql, params, options, BLOCKING)
+        result: Result = await self._execute(sql, params, options)
+        return result
 
     async def execute_batch(
         self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
@@ -121,10 +118,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             >>> [result.last_insert_rowid for result in results]
             [2, 3]
         """
-        statements = listed(statements)
-        with self._tracer.trace_batch(statements):
-            self._check_write()
-            return await run(self._native.execute_batch, statements, options, BLOCKING)
+        return await self._execute_batch(statements, options)
 
     async def execute_many(
         self, sql: str, rows: Iterable[Params], **options: Unpack[core.WriteOptions]
@@ -143,9 +137,8 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             >>> result.rows_affected
             2
         """
-        with self._tracer.trace(sql):
-            self._check_write()
-            return await run(self._native.execute_many, sql, rows, options, BLOCKING)
+        result: Result = await self._execute_many(sql, rows, options)
+        return result
 
     async def enqueue(
         self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
@@ -230,18 +223,8 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             >>> [dict(row) for row in rows]
             [{'id': 1, 'name': 'ann'}]
         """
-        # A point read is so quick that even an empty `with` block would slow it down.
-        if self._tracer.hook.function is None:
-            rows = await self._query(sql, params, options)
-        else:
-            with self._tracer.trace(sql):
-                rows = await self._query(sql, params, options)
+        rows = await self._query(sql, params, options)
         return rows if row_type is None else rows.as_type(row_type)
-
-    async def _query(self, sql: str, params: Params, options: core.QueryOptions) -> Rows:
-        if IS_ASYNC:
-            return await run(self._native.query, sql, params, options, quick=True)
-        return self._native.query_wait(sql, params, options)
 
     @overload
     async def query_one(
@@ -283,7 +266,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             >>> await node.query_one("SELECT * FROM person WHERE id = ?", [1])
             Row(id=1, name='ann')
         """
-        return first_row(await self.query(sql, params, **options), row_type)
+        return first_row(await self._query(sql, params, options), row_type)
 
     async def query_value(
         self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]
@@ -297,7 +280,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             >>> await node.query_value("SELECT count(*) FROM person")
             1
         """
-        return first_value(await self.query(sql, params, **options))
+        return first_value(await self._query(sql, params, options))
 
     async def query_stream(
         self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]
@@ -316,9 +299,7 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             ...         print(row["name"])
             ann
         """
-        with self._tracer.trace(sql):
-            native = await run(self._native.query_stream, sql, params, options)
-        return AsyncRowStream._wrap(native, self)
+        return await self._query_stream(sql, params, options)
 
     def watch(self, sql: str, params: Params = None) -> WatchRequest[AsyncWatch]:
         """Start a live query.
@@ -367,13 +348,9 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             >>> result.rows_affected
             1
         """
-        attempts = self._attempts(0, options)
-        return AsyncTransaction._of(attempts.begin(), self._tracer)
-
-    def _attempts(self, retries: int, options: core.TransactionOptions) -> NativeAttempts:
         if not options.get("read_only"):
             self._check_write()
-        return self._native.attempts(dict(retries=retries, **options))
+        return AsyncTransaction._of(self._native.transaction(options), self._tracer)
 
     async def run_in_transaction[T](
         self,
@@ -401,7 +378,9 @@ class AsyncDatabase(AsyncFeedMethods, AsyncDatabaseVerbs):
             >>> await node.run_in_transaction(withdraw)
             70
         """
-        attempts = self._attempts(retries, options)
+        if not options.get("read_only"):
+            self._check_write()
+        attempts = self._native.attempts({"retries": retries, **options})
         while True:
             native = attempts.begin()
             try:

@@ -3,16 +3,15 @@
 from collections.abc import Iterable
 from typing import Self, final
 
-from .._handle import Handle
 from .._quorumlite import NativeSession, TransactionResult
 from .._results import ColumnInfo, StatementInfo
-from .._tasks import IS_ASYNC, run
-from .._tracing import Tracer, listed
+from .._tasks import call
 from .._types import Params, Statement
+from .sql import AsyncSqlHandle
 
 
 @final
-class AsyncSession(Handle[NativeSession]):
+class AsyncSession(AsyncSqlHandle[NativeSession]):
     """A SQLite connection of its own, created by ``AsyncDatabase.session``.
 
     All of SQLite's SQL works, including BEGIN, COMMIT, savepoints, temporary tables and ATTACH.
@@ -24,10 +23,8 @@ class AsyncSession(Handle[NativeSession]):
     next statement reports that.
     """
 
-    __slots__ = ("_tracer",)
+    __slots__ = ()
     _CREATED_BY = "node.session()"
-
-    _tracer: Tracer
 
     async def execute(self, sql: str, params: Params = None) -> TransactionResult:
         """Run one statement of any kind. A query's result is in ``rows``.
@@ -40,10 +37,8 @@ class AsyncSession(Handle[NativeSession]):
             BusyError: The write lock was not free within ``PRAGMA busy_timeout`` (``SQLITE_BUSY``).
             ConflictError: Another write changed what the transaction read. Roll back and retry.
         """
-        with self._tracer.trace(sql):
-            if IS_ASYNC:
-                return await run(self._native.execute, sql, params, False, quick=True)
-            return self._native.execute(sql, params, True).wait()
+        result: TransactionResult = await self._execute(sql, params, None)
+        return result
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, with one result each.
@@ -51,9 +46,7 @@ class AsyncSession(Handle[NativeSession]):
         Raises:
             Error: As for ``execute``.
         """
-        statements = listed(statements)
-        with self._tracer.trace_batch(statements):
-            return await run(self._native.execute_batch, statements)
+        return await self._execute_batch(statements, None)
 
     async def describe(self, sql: str) -> StatementInfo:
         """Return a statement's parameters and result columns without running it.
@@ -61,13 +54,14 @@ class AsyncSession(Handle[NativeSession]):
         Raises:
             ProgrammingError: The statement does not compile.
         """
-        parameters, columns, read_only, tail = await run(self._native.describe, sql)
-        return StatementInfo(parameters, tuple(ColumnInfo(*c) for c in columns), read_only, tail)
+        parameters, columns, read_only, tail = await call(self._native.describe, sql)
+        columns = tuple(ColumnInfo(*column) for column in columns)
+        return StatementInfo(tuple(parameters), columns, read_only, tail)
 
     async def close(self) -> None:
         """Roll back any open transaction and close the session. Further calls do nothing."""
         if not self._native.forked:
-            await run(self._native.close, even_if_cancelled=True)
+            await call(self._native.close, even_if_cancelled=True)
 
     @property
     def in_transaction(self) -> bool:

@@ -8,7 +8,7 @@ from .._generated import Event, make_event
 from .._handle import Handle
 from .._idle import wait_ready
 from .._quorumlite import NativeEvents, NativeStream, NativeWatch, Row, Rows
-from .._tasks import IS_ASYNC, run
+from .._tasks import IS_ASYNC, call, run
 
 _ROWS_PER_FETCH = 1000
 
@@ -68,7 +68,7 @@ class AsyncRowStream(_AsyncStream[NativeStream]):
             except IndexError:
                 pass
             try:
-                rows = await run(self._native.next_rows, _ROWS_PER_FETCH)
+                rows = await call(self._native.next_rows, _ROWS_PER_FETCH)
                 if rows is not None:
                     self._rows.extend(rows)
             except asyncio.CancelledError:

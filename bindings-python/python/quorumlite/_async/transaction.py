@@ -6,23 +6,17 @@ from typing import Any, Self, final, overload
 
 from .._enclosing import enter, leave
 from .._errors import Error
-from .._handle import Handle
 from .._quorumlite import NativeTransaction, Row, Rows, TransactionResult
 from .._results import first_row, first_value
-from .._tasks import IS_ASYNC, run
-from .._tracing import Tracer, listed
+from .._tasks import call
+from .._tracing import Tracer
 from .._types import Params, Statement
+from .sql import AsyncSqlHandle
 from .streams import AsyncRowStream
-
-# Whether the calling thread may run a native call itself, and wait in it.
-if IS_ASYNC:
-    BLOCKING = False
-else:
-    BLOCKING = True
 
 
 @final
-class AsyncTransaction(Handle[NativeTransaction]):
+class AsyncTransaction(AsyncSqlHandle[NativeTransaction]):
     """An interactive transaction, created by ``AsyncDatabase.transaction``.
 
     By default its first statement waits for the write lock, which it holds until it ends. Its
@@ -37,16 +31,16 @@ class AsyncTransaction(Handle[NativeTransaction]):
     transaction or cancelling a statement also rolls back. A cancelled commit may still be applied.
     """
 
-    __slots__ = ("_finished", "_index", "_tracer")
+    __slots__ = ("_finished", "_index")
     _CREATED_BY = "node.transaction()"
 
     _finished: bool
     _index: int | None
-    _tracer: Tracer
 
     @classmethod
     def _of(cls, native: NativeTransaction, tracer: Tracer) -> Self:
-        transaction = cls._wrap(native)
+        transaction = object.__new__(cls)
+        transaction._native = native
         transaction._tracer = tracer
         transaction._finished = False
         transaction._index = None
@@ -68,8 +62,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
             ForbiddenError: The statement writes.
             BusyError: The transaction exceeded its idle or total timeout.
         """
-        with self._tracer.trace(sql):
-            rows = await run(self._native.query, sql, params, BLOCKING, quick=True)
+        rows = await self._query(sql, params, None)
         return rows if row_type is None else rows.as_type(row_type)
 
     @overload
@@ -90,7 +83,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        return first_row(await self.query(sql, params), row_type)
+        return first_row(await self._query(sql, params, None), row_type)
 
     async def query_value(self, sql: str, params: Params = None) -> Any:
         """Run a query and return the first column of its first row, or ``None`` without a row.
@@ -98,7 +91,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        return first_value(await self.query(sql, params))
+        return first_value(await self._query(sql, params, None))
 
     async def query_stream(self, sql: str, params: Params = None) -> AsyncRowStream:
         """Stream a result of any size that includes this transaction's writes.
@@ -109,8 +102,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        with self._tracer.trace(sql):
-            return AsyncRowStream._wrap(await run(self._native.query_stream, sql, params), self)
+        return await self._query_stream(sql, params, None)
 
     async def execute(self, sql: str, params: Params = None) -> TransactionResult:
         """Run one write. After a failed statement the transaction continues as in SQLite.
@@ -121,8 +113,8 @@ class AsyncTransaction(Handle[NativeTransaction]):
             ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
             BusyError: The write lock was not free in time, or the transaction took too long.
         """
-        with self._tracer.trace(sql):
-            return await run(self._native.execute, sql, params, BLOCKING, quick=True)
+        result: TransactionResult = await self._execute(sql, params, None)
+        return result
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, each given as ``"sql"`` or ``("sql", params)``.
@@ -130,9 +122,7 @@ class AsyncTransaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``execute``.
         """
-        statements = listed(statements)
-        with self._tracer.trace_batch(statements):
-            return await run(self._native.execute_batch, statements)
+        return await self._execute_batch(statements, None)
 
     async def execute_many(self, sql: str, rows: Iterable[Params]) -> TransactionResult:
         """Run ``sql`` once with each of ``rows`` as its parameters, atomically.
@@ -142,8 +132,8 @@ class AsyncTransaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``execute``.
         """
-        with self._tracer.trace(sql):
-            return await run(self._native.execute_many, sql, rows)
+        result: TransactionResult = await self._execute_many(sql, rows, None)
+        return result
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:
@@ -154,16 +144,16 @@ class AsyncTransaction(Handle[NativeTransaction]):
         Raises:
             ConfigError: Savepoints overlap instead of nesting (``CONFIG_INVALID``).
         """
-        number = await run(self._native.begin_savepoint)
+        number = await call(self._native.begin_savepoint)
         try:
             yield
         except BaseException:
             # If this fails, the core refuses to commit the transaction.
             with suppress(Error):
-                await run(self._native.end_savepoint, number, False, shielded=True)
+                await call(self._native.end_savepoint, number, False, shielded=True)
             raise
         if not (self._finished or self._native.forked):
-            await run(self._native.end_savepoint, number, True)
+            await call(self._native.end_savepoint, number, True)
 
     async def commit(self) -> int:
         """Commit now and return the commit's log index.
@@ -174,14 +164,17 @@ class AsyncTransaction(Handle[NativeTransaction]):
             TimeoutError: The deadline passed; check ``maybe_applied``.
         """
         self._finished = True
-        with self._tracer.trace("COMMIT"):
-            self._index = await run(self._native.commit)
+        if self._tracer.hook.function is None:
+            self._index = await call(self._native.commit)
+        else:
+            with self._tracer.trace("COMMIT"):
+                self._index = await call(self._native.commit)
         return self._index
 
     async def rollback(self) -> None:
         """Discard the transaction. Further calls do nothing."""
         self._finished = True
-        await run(self._native.rollback, even_if_cancelled=True)
+        await call(self._native.rollback, even_if_cancelled=True)
 
     @property
     def index(self) -> int | None:
@@ -194,11 +187,14 @@ class AsyncTransaction(Handle[NativeTransaction]):
         return self._tracer.database
 
     async def __aenter__(self) -> Self:
-        enter(self._native)
+        # No write waits for a transaction that only reads.
+        if not self._native.read_only:
+            enter(self._native)
         return self
 
     async def __aexit__(self, exc_type: object, exc: object, traceback: object) -> None:
-        leave(self._native)
+        if not self._native.read_only:
+            leave(self._native)
         # After a fork, the transaction belongs to the parent.
         if self._finished or self._native.forked:
             return

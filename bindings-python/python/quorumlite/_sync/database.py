@@ -13,9 +13,8 @@ from .._enclosing import check_write
 from .._errors import ConflictError
 from .._generated import BackupProgress, BackupSummary, ScriptSummary
 from .._migrations import MigrationReport, Migrations, native_migrations
-from .._quorumlite import NativeAttempts, Result, Row, Rows
+from .._quorumlite import NativeNode, Result, Row, Rows
 from .._results import first_row, first_value
-from .._tracing import Tracer, listed
 from .._types import Params, Path, Statement
 from .backup import load_backup, write_backup
 from .feed import FeedMethods
@@ -23,8 +22,9 @@ from .migrations import run_migrator
 from .outbox import Outbox
 from .queue import QueuedWrite
 from .session import Session
+from .sql import SqlHandle
 from .streams import RowStream, Watch
-from .transaction import BLOCKING, Transaction
+from .transaction import Transaction
 from .verbs import DatabaseVerbs
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 
 @core.document_options
-class Database(FeedMethods, DatabaseVerbs):
+class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
     """One of a node's SQLite databases. An ``Node`` is also its own database ``main``.
 
     It is cheap to get one for each request, it needs no ``close``, and any number of threads and
@@ -51,9 +51,8 @@ class Database(FeedMethods, DatabaseVerbs):
     ``account(id, balance)`` with the row ``(1, 100)``.
     """
 
-    __slots__ = ("__weakref__", "_tracer")
+    __slots__ = ("__weakref__",)
     _CREATED_BY = "node.database(name)"
-    _tracer: Tracer
 
     @property
     def name(self) -> str:
@@ -99,9 +98,8 @@ class Database(FeedMethods, DatabaseVerbs):
             >>> result.rows_affected, result.last_insert_rowid
             (1, 2)
         """
-        with self._tracer.trace(sql):
-            self._check_write()
-            return self._native.execute(sql, params, options, BLOCKING).wait()
+        result: Result = self._execute(sql, params, options)
+        return result
 
     def execute_batch(
         self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
@@ -119,10 +117,7 @@ class Database(FeedMethods, DatabaseVerbs):
             >>> [result.last_insert_rowid for result in results]
             [2, 3]
         """
-        statements = listed(statements)
-        with self._tracer.trace_batch(statements):
-            self._check_write()
-            return self._native.execute_batch(statements, options, BLOCKING).wait()
+        return self._execute_batch(statements, options)
 
     def execute_many(
         self, sql: str, rows: Iterable[Params], **options: Unpack[core.WriteOptions]
@@ -141,9 +136,8 @@ class Database(FeedMethods, DatabaseVerbs):
             >>> result.rows_affected
             2
         """
-        with self._tracer.trace(sql):
-            self._check_write()
-            return self._native.execute_many(sql, rows, options, BLOCKING).wait()
+        result: Result = self._execute_many(sql, rows, options)
+        return result
 
     def enqueue(
         self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
@@ -228,15 +222,8 @@ class Database(FeedMethods, DatabaseVerbs):
             >>> [dict(row) for row in rows]
             [{'id': 1, 'name': 'ann'}]
         """
-        if self._tracer.hook.function is None:
-            rows = self._query(sql, params, options)
-        else:
-            with self._tracer.trace(sql):
-                rows = self._query(sql, params, options)
+        rows = self._query(sql, params, options)
         return rows if row_type is None else rows.as_type(row_type)
-
-    def _query(self, sql: str, params: Params, options: core.QueryOptions) -> Rows:
-        return self._native.query_wait(sql, params, options)
 
     @overload
     def query_one(
@@ -278,7 +265,7 @@ class Database(FeedMethods, DatabaseVerbs):
             >>> node.query_one("SELECT * FROM person WHERE id = ?", [1])
             Row(id=1, name='ann')
         """
-        return first_row(self.query(sql, params, **options), row_type)
+        return first_row(self._query(sql, params, options), row_type)
 
     def query_value(
         self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]
@@ -292,7 +279,7 @@ class Database(FeedMethods, DatabaseVerbs):
             >>> node.query_value("SELECT count(*) FROM person")
             1
         """
-        return first_value(self.query(sql, params, **options))
+        return first_value(self._query(sql, params, options))
 
     def query_stream(
         self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]
@@ -311,9 +298,7 @@ class Database(FeedMethods, DatabaseVerbs):
             ...         print(row["name"])
             ann
         """
-        with self._tracer.trace(sql):
-            native = self._native.query_stream(sql, params, options).wait()
-        return RowStream._wrap(native, self)
+        return self._query_stream(sql, params, options)
 
     def watch(self, sql: str, params: Params = None) -> Watch:
         """Start a live query.
@@ -362,13 +347,9 @@ class Database(FeedMethods, DatabaseVerbs):
             >>> result.rows_affected
             1
         """
-        attempts = self._attempts(0, options)
-        return Transaction._of(attempts.begin(), self._tracer)
-
-    def _attempts(self, retries: int, options: core.TransactionOptions) -> NativeAttempts:
         if not options.get("read_only"):
             self._check_write()
-        return self._native.attempts(dict(retries=retries, **options))
+        return Transaction._of(self._native.transaction(options), self._tracer)
 
     def run_in_transaction[T](
         self,
@@ -396,7 +377,9 @@ class Database(FeedMethods, DatabaseVerbs):
             >>> node.run_in_transaction(withdraw)
             70
         """
-        attempts = self._attempts(retries, options)
+        if not options.get("read_only"):
+            self._check_write()
+        attempts = self._native.attempts({"retries": retries, **options})
         while True:
             native = attempts.begin()
             try:

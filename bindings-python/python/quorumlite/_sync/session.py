@@ -4,15 +4,14 @@
 from collections.abc import Iterable
 from typing import Self, final
 
-from .._handle import Handle
 from .._quorumlite import NativeSession, TransactionResult
 from .._results import ColumnInfo, StatementInfo
-from .._tracing import Tracer, listed
 from .._types import Params, Statement
+from .sql import SqlHandle
 
 
 @final
-class Session(Handle[NativeSession]):
+class Session(SqlHandle[NativeSession]):
     """A SQLite connection of its own, created by ``Database.session``.
 
     All of SQLite's SQL works, including BEGIN, COMMIT, savepoints, temporary tables and ATTACH.
@@ -24,9 +23,8 @@ class Session(Handle[NativeSession]):
     next statement reports that.
     """
 
-    __slots__ = ("_tracer",)
+    __slots__ = ()
     _CREATED_BY = "node.session()"
-    _tracer: Tracer
 
     def execute(self, sql: str, params: Params = None) -> TransactionResult:
         """Run one statement of any kind. A query's result is in ``rows``.
@@ -39,8 +37,8 @@ class Session(Handle[NativeSession]):
             BusyError: The write lock was not free within ``PRAGMA busy_timeout`` (``SQLITE_BUSY``).
             ConflictError: Another write changed what the transaction read. Roll back and retry.
         """
-        with self._tracer.trace(sql):
-            return self._native.execute(sql, params, True).wait()
+        result: TransactionResult = self._execute(sql, params, None)
+        return result
 
     def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, with one result each.
@@ -48,9 +46,7 @@ class Session(Handle[NativeSession]):
         Raises:
             Error: As for ``execute``.
         """
-        statements = listed(statements)
-        with self._tracer.trace_batch(statements):
-            return self._native.execute_batch(statements).wait()
+        return self._execute_batch(statements, None)
 
     def describe(self, sql: str) -> StatementInfo:
         """Return a statement's parameters and result columns without running it.
@@ -58,13 +54,14 @@ class Session(Handle[NativeSession]):
         Raises:
             ProgrammingError: The statement does not compile.
         """
-        parameters, columns, read_only, tail = self._native.describe(sql).wait()
-        return StatementInfo(parameters, tuple(ColumnInfo(*c) for c in columns), read_only, tail)
+        parameters, columns, read_only, tail = self._native.describe(sql, True)
+        columns = tuple(ColumnInfo(*column) for column in columns)
+        return StatementInfo(tuple(parameters), columns, read_only, tail)
 
     def close(self) -> None:
         """Roll back any open transaction and close the session. Further calls do nothing."""
         if not self._native.forked:
-            self._native.close().wait()
+            self._native.close(True)
 
     @property
     def in_transaction(self) -> bool:

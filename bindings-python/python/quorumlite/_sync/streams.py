@@ -59,7 +59,7 @@ class RowStream(_Stream[NativeStream]):
             except IndexError:
                 pass
             try:
-                rows = self._native.next_rows(_ROWS_PER_FETCH).wait()
+                rows = self._native.next_rows(_ROWS_PER_FETCH, True)
                 if rows is not None:
                     self._rows.extend(rows)
             except BaseException:

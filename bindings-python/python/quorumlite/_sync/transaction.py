@@ -7,18 +7,16 @@ from typing import Any, Self, final, overload
 
 from .._enclosing import enter, leave
 from .._errors import Error
-from .._handle import Handle
 from .._quorumlite import NativeTransaction, Row, Rows, TransactionResult
 from .._results import first_row, first_value
-from .._tracing import Tracer, listed
+from .._tracing import Tracer
 from .._types import Params, Statement
+from .sql import SqlHandle
 from .streams import RowStream
-
-BLOCKING = True
 
 
 @final
-class Transaction(Handle[NativeTransaction]):
+class Transaction(SqlHandle[NativeTransaction]):
     """An interactive transaction, created by ``Database.transaction``.
 
     By default its first statement waits for the write lock, which it holds until it ends. Its
@@ -33,15 +31,15 @@ class Transaction(Handle[NativeTransaction]):
     transaction or cancelling a statement also rolls back. A cancelled commit may still be applied.
     """
 
-    __slots__ = ("_finished", "_index", "_tracer")
+    __slots__ = ("_finished", "_index")
     _CREATED_BY = "node.transaction()"
     _finished: bool
     _index: int | None
-    _tracer: Tracer
 
     @classmethod
     def _of(cls, native: NativeTransaction, tracer: Tracer) -> Self:
-        transaction = cls._wrap(native)
+        transaction = object.__new__(cls)
+        transaction._native = native
         transaction._tracer = tracer
         transaction._finished = False
         transaction._index = None
@@ -63,8 +61,7 @@ class Transaction(Handle[NativeTransaction]):
             ForbiddenError: The statement writes.
             BusyError: The transaction exceeded its idle or total timeout.
         """
-        with self._tracer.trace(sql):
-            rows = self._native.query(sql, params, BLOCKING).wait()
+        rows = self._query(sql, params, None)
         return rows if row_type is None else rows.as_type(row_type)
 
     @overload
@@ -83,7 +80,7 @@ class Transaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        return first_row(self.query(sql, params), row_type)
+        return first_row(self._query(sql, params, None), row_type)
 
     def query_value(self, sql: str, params: Params = None) -> Any:
         """Run a query and return the first column of its first row, or ``None`` without a row.
@@ -91,7 +88,7 @@ class Transaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        return first_value(self.query(sql, params))
+        return first_value(self._query(sql, params, None))
 
     def query_stream(self, sql: str, params: Params = None) -> RowStream:
         """Stream a result of any size that includes this transaction's writes.
@@ -102,8 +99,7 @@ class Transaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        with self._tracer.trace(sql):
-            return RowStream._wrap(self._native.query_stream(sql, params).wait(), self)
+        return self._query_stream(sql, params, None)
 
     def execute(self, sql: str, params: Params = None) -> TransactionResult:
         """Run one write. After a failed statement the transaction continues as in SQLite.
@@ -114,8 +110,8 @@ class Transaction(Handle[NativeTransaction]):
             ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
             BusyError: The write lock was not free in time, or the transaction took too long.
         """
-        with self._tracer.trace(sql):
-            return self._native.execute(sql, params, BLOCKING).wait()
+        result: TransactionResult = self._execute(sql, params, None)
+        return result
 
     def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Run several writes atomically, each given as ``"sql"`` or ``("sql", params)``.
@@ -123,9 +119,7 @@ class Transaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``execute``.
         """
-        statements = listed(statements)
-        with self._tracer.trace_batch(statements):
-            return self._native.execute_batch(statements).wait()
+        return self._execute_batch(statements, None)
 
     def execute_many(self, sql: str, rows: Iterable[Params]) -> TransactionResult:
         """Run ``sql`` once with each of ``rows`` as its parameters, atomically.
@@ -135,8 +129,8 @@ class Transaction(Handle[NativeTransaction]):
         Raises:
             Error: As for ``execute``.
         """
-        with self._tracer.trace(sql):
-            return self._native.execute_many(sql, rows).wait()
+        result: TransactionResult = self._execute_many(sql, rows, None)
+        return result
 
     @contextmanager
     def savepoint(self) -> Iterator[None]:
@@ -147,15 +141,15 @@ class Transaction(Handle[NativeTransaction]):
         Raises:
             ConfigError: Savepoints overlap instead of nesting (``CONFIG_INVALID``).
         """
-        number = self._native.begin_savepoint().wait()
+        number = self._native.begin_savepoint(True)
         try:
             yield
         except BaseException:
             with suppress(Error):
-                self._native.end_savepoint(number, False).wait()
+                self._native.end_savepoint(number, False, True)
             raise
         if not (self._finished or self._native.forked):
-            self._native.end_savepoint(number, True).wait()
+            self._native.end_savepoint(number, True, True)
 
     def commit(self) -> int:
         """Commit now and return the commit's log index.
@@ -166,14 +160,17 @@ class Transaction(Handle[NativeTransaction]):
             TimeoutError: The deadline passed; check ``maybe_applied``.
         """
         self._finished = True
-        with self._tracer.trace("COMMIT"):
-            self._index = self._native.commit().wait()
+        if self._tracer.hook.function is None:
+            self._index = self._native.commit(True)
+        else:
+            with self._tracer.trace("COMMIT"):
+                self._index = self._native.commit(True)
         return self._index
 
     def rollback(self) -> None:
         """Discard the transaction. Further calls do nothing."""
         self._finished = True
-        self._native.rollback().wait()
+        self._native.rollback(True)
 
     @property
     def index(self) -> int | None:
@@ -186,11 +183,13 @@ class Transaction(Handle[NativeTransaction]):
         return self._tracer.database
 
     def __enter__(self) -> Self:
-        enter(self._native)
+        if not self._native.read_only:
+            enter(self._native)
         return self
 
     def __exit__(self, exc_type: object, exc: object, traceback: object) -> None:
-        leave(self._native)
+        if not self._native.read_only:
+            leave(self._native)
         if self._finished or self._native.forked:
             return
         if exc_type is None:
