@@ -94,6 +94,7 @@ python-bench-tools: python-release
 
 bench-python: python-bench-tools ## Measure single calls in Python
 	$(BIN)/python $(BENCHMARKS)/python_calls.py $(BENCH_FLAGS)
+	$(BIN)/python $(BENCHMARKS)/python_statements.py
 
 # BASELINE names the Python of another build. The default is version 0.3.0, built from the Git history.
 BASELINE_COMMIT := 8bf69dc9
