@@ -5,15 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use sha2::{Digest, Sha256};
 
-use super::folder::read_folder;
 use crate::api::transaction::Transaction;
-
-/// The largest integer that every binding represents exactly.
-const MAX_VERSION: u64 = (1 << 53) - 1;
 
 pub(super) type Function = Arc<dyn Fn(Transaction) -> Boxed<'static, Result<()>> + Send + Sync>;
 
@@ -94,32 +89,6 @@ pub enum Migrations {
     Folder(PathBuf),
     /// A list, in any order.
     List(Vec<Migration>),
-}
-
-impl Migrations {
-    /// Loads the migrations, sorted by version.
-    pub(super) async fn load(&self) -> Result<Vec<Migration>> {
-        let mut all = match self.clone() {
-            Migrations::List(all) => all,
-            Migrations::Folder(path) => blocking(move || read_folder(&path)).await?,
-        };
-        all.sort_by_key(|migration| migration.version);
-        if let Some([one, other]) = all.windows(2).find(|two| two[0].version == two[1].version) {
-            let one = one.title();
-            let other = other.title();
-            return Err(invalid_migration(format!(
-                "{one} and {other} have the same version: renumber one"
-            )));
-        }
-        match all.last() {
-            None => Err(invalid_migration("no migrations were found: check the folder or list")),
-            Some(last) if last.version > MAX_VERSION => Err(invalid_migration(format!(
-                "{}: the version exceeds {MAX_VERSION}",
-                last.title()
-            ))),
-            Some(_) => Ok(all),
-        }
-    }
 }
 
 impl From<Vec<Migration>> for Migrations {

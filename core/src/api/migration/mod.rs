@@ -1,6 +1,6 @@
 //! Migrations: numbered schema changes, each applied once in the cluster.
 //!
-//! [`definition`] loads them from a list or a [`folder`], [`history`] finds the pending ones,
+//! [`load`] takes each [`definition`] from a list or a [`folder`], [`history`] finds the pending ones,
 //! [`text`] splits their SQL, [`sections`] leaves out its down sections, [`directives`] refuses
 //! other tools' conditions, and [`run`] applies them. [`databases`] does that for many databases,
 //! and [`migrator`] for the functions of other languages.
@@ -10,6 +10,7 @@ mod definition;
 mod directives;
 mod folder;
 mod history;
+mod load;
 mod migrator;
 mod run;
 mod sections;
