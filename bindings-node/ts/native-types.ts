@@ -81,4 +81,5 @@ export type NativeBackupStep = {
 export type NativeMigrationStep =
   | { version: number; transaction: NativeTransaction }
   | { progress: MigrationProgress }
+  | { rethrow: true }
   | MigrationReport;
