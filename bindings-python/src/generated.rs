@@ -372,6 +372,7 @@ pub(crate) struct Status {
     pub leader_id: Option<String>,
     pub term: u64,
     pub not_serving: Option<String>,
+    pub problems: Vec<Problem>,
     pub last_log_index: u64,
     pub commit_index: u64,
     pub applied_index: u64,
@@ -382,10 +383,7 @@ pub(crate) struct Status {
     pub waiting_entries: u64,
     pub address: Option<String>,
     pub checked_index: u64,
-    pub last_refusal: Option<String>,
-    pub clock_warning: Option<String>,
     pub backup_index: u64,
-    pub backup_error: Option<String>,
     pub version: String,
     pub sqlite_version: String,
     pub feature_version: u32,
@@ -399,30 +397,20 @@ pub(crate) struct Status {
     pub feeds: Vec<FeedInfo>,
     pub http_url: Option<String>,
     pub owner_pid: u32,
-    pub space_warning: Option<String>,
-    pub damage: Option<String>,
     pub suspended: bool,
     pub connected: bool,
     pub staleness_us: Option<u64>,
     pub failures_tolerated: Option<u32>,
-    pub failover_warning: Option<String>,
     pub can_stop: bool,
     pub backup_age_us: Option<u64>,
     pub backup_lag_us: Option<u64>,
-    pub options_warning: Option<String>,
     pub database_used_bytes: u64,
     pub disk_free_bytes: Option<u64>,
     pub active_node: Option<String>,
     pub local_read_percent: Option<u32>,
-    pub database_warning: Option<String>,
-    pub commit_error: Option<String>,
-    pub database_error: Option<String>,
     pub kept_files: Vec<String>,
     pub unreplicated_files: Vec<String>,
     pub wal_bytes: u64,
-    pub wal_warning: Option<String>,
-    pub files_warning: Option<String>,
-    pub certificate_warning: Option<String>,
     pub certificate_seconds_left: Option<u64>,
 }
 
@@ -436,6 +424,7 @@ impl From<quorumlite::Status> for Status {
             leader_id: from.leader_id,
             term: from.term,
             not_serving: from.not_serving,
+            problems: from.problems.into_iter().map(Into::into).collect(),
             last_log_index: from.last_log_index,
             commit_index: from.commit_index,
             applied_index: from.applied_index,
@@ -446,10 +435,7 @@ impl From<quorumlite::Status> for Status {
             waiting_entries: from.waiting_entries,
             address: from.address,
             checked_index: from.checked_index,
-            last_refusal: from.last_refusal,
-            clock_warning: from.clock_warning,
             backup_index: from.backup_index,
-            backup_error: from.backup_error,
             version: Into::into(from.version),
             sqlite_version: Into::into(from.sqlite_version),
             feature_version: from.feature_version,
@@ -463,32 +449,34 @@ impl From<quorumlite::Status> for Status {
             feeds: from.feeds.into_iter().map(Into::into).collect(),
             http_url: from.http_url,
             owner_pid: from.owner_pid,
-            space_warning: from.space_warning,
-            damage: from.damage,
             suspended: from.suspended,
             connected: from.connected,
             staleness_us: from.staleness_us,
             failures_tolerated: from.failures_tolerated,
-            failover_warning: from.failover_warning,
             can_stop: from.can_stop,
             backup_age_us: from.backup_age_us,
             backup_lag_us: from.backup_lag_us,
-            options_warning: from.options_warning,
             database_used_bytes: from.database_used_bytes,
             disk_free_bytes: from.disk_free_bytes,
             active_node: from.active_node,
             local_read_percent: from.local_read_percent,
-            database_warning: from.database_warning,
-            commit_error: from.commit_error,
-            database_error: from.database_error,
             kept_files: from.kept_files,
             unreplicated_files: from.unreplicated_files,
             wal_bytes: from.wal_bytes,
-            wal_warning: from.wal_warning,
-            files_warning: from.files_warning,
-            certificate_warning: from.certificate_warning,
             certificate_seconds_left: from.certificate_seconds_left,
         }
+    }
+}
+
+pub(crate) struct Problem {
+    pub code: String,
+    pub severity: String,
+    pub message: String,
+}
+
+impl From<quorumlite::Problem> for Problem {
+    fn from(from: quorumlite::Problem) -> Self {
+        Self { code: from.code, severity: from.severity.as_str().to_owned(), message: from.message }
     }
 }
 
@@ -784,6 +772,7 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("leader_id", self.leader_id)?;
         dict.set_item("term", self.term)?;
         dict.set_item("not_serving", self.not_serving)?;
+        dict.set_item("problems", self.problems)?;
         dict.set_item("last_log_index", self.last_log_index)?;
         dict.set_item("commit_index", self.commit_index)?;
         dict.set_item("applied_index", self.applied_index)?;
@@ -794,10 +783,7 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("waiting_entries", self.waiting_entries)?;
         dict.set_item("address", self.address)?;
         dict.set_item("checked_index", self.checked_index)?;
-        dict.set_item("last_refusal", self.last_refusal)?;
-        dict.set_item("clock_warning", self.clock_warning)?;
         dict.set_item("backup_index", self.backup_index)?;
-        dict.set_item("backup_error", self.backup_error)?;
         dict.set_item("version", self.version)?;
         dict.set_item("sqlite_version", self.sqlite_version)?;
         dict.set_item("feature_version", self.feature_version)?;
@@ -811,31 +797,35 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("feeds", self.feeds)?;
         dict.set_item("http_url", self.http_url)?;
         dict.set_item("owner_pid", self.owner_pid)?;
-        dict.set_item("space_warning", self.space_warning)?;
-        dict.set_item("damage", self.damage)?;
         dict.set_item("suspended", self.suspended)?;
         dict.set_item("connected", self.connected)?;
         dict.set_item("staleness_us", self.staleness_us)?;
         dict.set_item("failures_tolerated", self.failures_tolerated)?;
-        dict.set_item("failover_warning", self.failover_warning)?;
         dict.set_item("can_stop", self.can_stop)?;
         dict.set_item("backup_age_us", self.backup_age_us)?;
         dict.set_item("backup_lag_us", self.backup_lag_us)?;
-        dict.set_item("options_warning", self.options_warning)?;
         dict.set_item("database_used_bytes", self.database_used_bytes)?;
         dict.set_item("disk_free_bytes", self.disk_free_bytes)?;
         dict.set_item("active_node", self.active_node)?;
         dict.set_item("local_read_percent", self.local_read_percent)?;
-        dict.set_item("database_warning", self.database_warning)?;
-        dict.set_item("commit_error", self.commit_error)?;
-        dict.set_item("database_error", self.database_error)?;
         dict.set_item("kept_files", self.kept_files)?;
         dict.set_item("unreplicated_files", self.unreplicated_files)?;
         dict.set_item("wal_bytes", self.wal_bytes)?;
-        dict.set_item("wal_warning", self.wal_warning)?;
-        dict.set_item("files_warning", self.files_warning)?;
-        dict.set_item("certificate_warning", self.certificate_warning)?;
         dict.set_item("certificate_seconds_left", self.certificate_seconds_left)?;
+        Ok(dict)
+    }
+}
+
+impl<'py> IntoPyObject<'py> for Problem {
+    type Target = PyDict;
+    type Output = Bound<'py, PyDict>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
+        let dict = PyDict::new(py);
+        dict.set_item("code", self.code)?;
+        dict.set_item("severity", self.severity)?;
+        dict.set_item("message", self.message)?;
         Ok(dict)
     }
 }

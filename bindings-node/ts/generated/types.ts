@@ -24,6 +24,9 @@ export type EventKind = "leader_changed" | "member_joined" | "member_removed" | 
 /** The severity of a `Finding`. */
 export type Severity = "error" | "note";
 
+/** How serious a `Problem` is. A greater value is worse. */
+export type ProblemSeverity = "note" | "warning" | "error" | "critical";
+
 /** The options for opening a node. Only the data directory is required. */
 export interface NodeOptions {
   /**
@@ -128,7 +131,7 @@ export interface NodeOptions {
   /**
    * Backs up the cluster to an object store or a directory while this node leads, so set it on
    * every voter. Writes never wait for a backup. Failures are retried, and reported by
-   * `Status.backupError` and as events.
+   * `Status.problems` and as events.
    */
   backups?: Backups | undefined;
   /**
@@ -189,7 +192,7 @@ export interface NodeOptions {
   httpHosts?: readonly string[] | undefined;
   /**
    * Keeps the HTTP API from converting values under `rqliteDefaults`. Without that option, it
-   * converts none.
+   * converts none. Default: `false`.
    */
   httpStoredValues?: boolean | undefined;
   /**
@@ -238,7 +241,7 @@ export interface NodeOptions {
   /**
    * Lets this member take a read lease while it reads at `acknowledged`, so that those reads
    * use no network. Writes on all nodes then wait until this one has applied them. It is on by
-   * default; turn it off on a distant member whose reads may be slow.
+   * default; turn it off on a distant member whose reads may be slow. Default: `true`.
    */
   readLeases?: boolean | undefined;
   /**
@@ -315,14 +318,17 @@ export interface Backups {
   continuousMs?: number | undefined;
   /** The number of full backups to keep, each with its log; 24 by default. */
   keep?: number | undefined;
-  /** Skip a full backup if nothing was written since the last one. True by default. */
+  /**
+   * Skip a full backup if nothing was written since the last one. True by default. Default:
+   * `true`.
+   */
   onlyIfChanged?: boolean | undefined;
   /**
    * Give each full backup its own name. True by default. If false, each overwrites the previous
-   * one and the log is not uploaded.
+   * one and the log is not uploaded. Default: `true`.
    */
   timestamped?: boolean | undefined;
-  /** Compress with LZ4. True by default. */
+  /** Compress with LZ4. True by default. Default: `true`. */
   compress?: boolean | undefined;
   /** The previous values of `key`. With them, backups continue until a new key takes effect. */
   oldKeys?: readonly string[] | undefined;
@@ -356,7 +362,7 @@ export interface Restore {
   cluster?: string | undefined;
   /**
    * Start with an empty database if the store is reachable and has no backup. By default that
-   * is an error.
+   * is an error. Default: `false`.
    */
   orEmpty?: boolean | undefined;
   /** Further keys to try, for the backups that were made before `key` took effect. */
@@ -382,6 +388,11 @@ export interface Status {
    * `null` if the node serves them.
    */
   notServing: string | null;
+  /**
+   * Everything that needs attention. A code occurs once for each of its causes, such as two
+   * files or two feeds.
+   */
+  problems: Problem[];
   /** The index of the last entry in this node's log, or 0 if the log is empty. */
   lastLogIndex: number;
   /** The highest log index that this node knows to be committed. */
@@ -408,22 +419,10 @@ export interface Status {
    */
   checkedIndex: number;
   /**
-   * Why this node last rejected a connection, such as a wrong secret, another cluster or
-   * missing TLS.
-   */
-  lastRefusal: string | null;
-  /**
-   * A warning that names the member whose clock is more than 10 seconds away from the others,
-   * or that set the time of commands so far ahead. See `Node.resetClock`.
-   */
-  clockWarning: string | null;
-  /**
    * The highest log index that the automatic backups are known to restore, or 0. Members other
    * than the leader learn it within a few seconds. See `backups`.
    */
   backupIndex: number;
-  /** The error code and message if automatic backups are failing, or the leader makes none. */
-  backupError: string | null;
   /** The version of Quorumlite. */
   version: string;
   /** The version of the bundled SQLite. */
@@ -470,16 +469,6 @@ export interface Status {
    * its clients.
    */
   ownerPid: number;
-  /**
-   * A warning if the disk or the size quota is nearly or completely used, and what to do. It
-   * names any other member to which that applies.
-   */
-  spaceWarning: string | null;
-  /**
-   * The damage to one of this node's databases or to its system database, until that is
-   * repaired. `null` if all are sound.
-   */
-  damage: string | null;
   /** Whether the node is suspended. See `Node.suspend`. */
   suspended: boolean;
   /** Whether this dial-out replica has a connection to a member, or this member has a leader. */
@@ -495,11 +484,6 @@ export interface Status {
    */
   failuresTolerated: number | null;
   /**
-   * Why the cluster tolerates no failure, and what to do. `null` if it tolerates one, and on a
-   * standalone node.
-   */
-  failoverWarning: string | null;
-  /**
    * Whether a majority of the voters works without this node, as of the last poll of the
    * members. `Node.members` polls them now.
    */
@@ -511,11 +495,6 @@ export interface Status {
    * they lack none, and `null` if no member is known to have the option `backups`.
    */
   backupLagUs: number | null;
-  /**
-   * A warning if the voters differ in an option that takes effect on the leader, such as
-   * `backups`, `credentials` or `maxDatabaseBytes`.
-   */
-  optionsWarning: string | null;
   /** The size of the database without its free pages, in bytes. */
   databaseUsedBytes: number;
   /** The free space on the disk of the data directory in bytes, or `null` if it is unknown. */
@@ -531,18 +510,6 @@ export interface Status {
    */
   localReadPercent: number | null;
   /**
-   * A problem with one of the application's files: it is damaged, has no place on this machine,
-   * or was set aside.
-   */
-  databaseWarning: string | null;
-  /** Why this node's last commit failed, if it did. */
-  commitError: string | null;
-  /**
-   * Why a database cannot be used on this node until you act, and what to do. `quorumlite
-   * health` fails while this is set.
-   */
-  databaseError: string | null;
-  /**
    * The paths of up to 100 files that this node has set aside, because they were not the
    * cluster's databases. They stay until you delete them.
    */
@@ -556,20 +523,24 @@ export interface Status {
    * The size of the WAL files of this node's open databases in bytes, as of a few seconds ago.
    */
   walBytes: number;
-  /** A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process. */
-  walWarning: string | null;
-  /**
-   * The problems of `quorumlite run --files` on this machine, one on each line: the files that
-   * are not replicated, that delay commits, or that were set aside.
-   */
-  filesWarning: string | null;
-  /** A warning if this node's certificate has expired, or will within four weeks. */
-  certificateWarning: string | null;
   /**
    * For how many more seconds the chain in the option `cert` is valid. It is 0 once that has
    * expired, and `null` without the option.
    */
   certificateSecondsLeft: number | null;
+}
+
+/** Something that needs an operator's attention. */
+export interface Problem {
+  /** A stable code, such as `LOW_SPACE`. Later releases may add codes. */
+  code: string;
+  /**
+   * `critical` fails `quorumlite health`, and so does `error` unless `--ready` is given.
+   * `warning` and `note` do not. One of `note`, `warning`, `error`, `critical`.
+   */
+  severity: ProblemSeverity;
+  /** What is wrong, and what to do. The wording may change. */
+  message: string;
 }
 
 /** A member of the cluster. */

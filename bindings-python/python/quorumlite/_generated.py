@@ -102,7 +102,7 @@ class Options(TypedDict, total=False):
     backups: Backups | None
     """Backs up the cluster to an object store or a directory while this node leads, so set it
     on every voter. Writes never wait for a backup. Failures are retried, and reported by
-    ``Status.backup_error`` and as events."""
+    ``Status.problems`` and as events."""
     restore: Restore | None
     """Backups that initialize an empty data directory, for a standalone node or the first node
     of a new cluster. They are ignored if the directory already has a database. The time to
@@ -269,7 +269,7 @@ _ARGUMENTS = """
             twice, the first call decides.
         backups: Backs up the cluster to an object store or a directory while this node leads,
             so set it on every voter. Writes never wait for a backup. Failures are retried, and
-            reported by ``Status.backup_error`` and as events.
+            reported by ``Status.problems`` and as events.
         restore: Backups that initialize an empty data directory, for a standalone node or the
             first node of a new cluster. They are ignored if the directory already has a
             database. The time to restore does not count towards ``timeout``.
@@ -814,6 +814,9 @@ class Status(Record, Ready):
     not_serving: str | None
     """Why writes, and reads that need the leader, currently fail on this node, and what to do.
     ``None`` if the node serves them."""
+    problems: list[Problem]
+    """Everything that needs attention. A code occurs once for each of its causes, such as two
+    files or two feeds."""
     last_log_index: int
     """The index of the last entry in this node's log, or 0 if the log is empty."""
     commit_index: int
@@ -836,17 +839,9 @@ class Status(Record, Ready):
     checked_index: int
     """The log index at which the last scrub that found no damage began, or 0 if there was none
     since the node opened. See ``check_interval``."""
-    last_refusal: str | None
-    """Why this node last rejected a connection, such as a wrong secret, another cluster or
-    missing TLS."""
-    clock_warning: str | None
-    """A warning that names the member whose clock is more than 10 seconds away from the others,
-    or that set the time of commands so far ahead. See ``Node.reset_clock``."""
     backup_index: int
     """The highest log index that the automatic backups are known to restore, or 0. Members
     other than the leader learn it within a few seconds. See ``backups``."""
-    backup_error: str | None
-    """The error code and message if automatic backups are failing, or the leader makes none."""
     version: str
     """The version of Quorumlite."""
     sqlite_version: str
@@ -881,12 +876,6 @@ class Status(Record, Ready):
     owner_pid: int
     """The ID of the process that runs the node. Other processes that have the directory open
     are its clients."""
-    space_warning: str | None
-    """A warning if the disk or the size quota is nearly or completely used, and what to do. It
-    names any other member to which that applies."""
-    damage: str | None
-    """The damage to one of this node's databases or to its system database, until that is
-    repaired. ``None`` if all are sound."""
     suspended: bool
     """Whether the node is suspended. See ``Node.suspend``."""
     connected: bool
@@ -898,9 +887,6 @@ class Status(Record, Ready):
     failures_tolerated: int | None
     """How many more voters can fail before writes stop, as of the last poll of the members. It
     is also 0 if they have stopped already, and ``None`` on a dial-out replica."""
-    failover_warning: str | None
-    """Why the cluster tolerates no failure, and what to do. ``None`` if it tolerates one, and
-    on a standalone node."""
     can_stop: bool
     """Whether a majority of the voters works without this node, as of the last poll of the
     members. ``Node.members`` polls them now."""
@@ -909,9 +895,6 @@ class Status(Record, Ready):
     backup_lag_us: int | None
     """The age of the oldest write that the automatic backups lack, in microseconds. It is 0 if
     they lack none, and ``None`` if no member is known to have the option ``backups``."""
-    options_warning: str | None
-    """A warning if the voters differ in an option that takes effect on the leader, such as
-    ``backups``, ``credentials`` or ``max_database_bytes``."""
     database_used_bytes: int
     """The size of the database without its free pages, in bytes."""
     disk_free_bytes: int | None
@@ -923,14 +906,6 @@ class Status(Record, Ready):
     local_read_percent: int | None
     """The percentage of this node's reads at ``acknowledged`` that used no network, since it
     opened. ``None`` before the first such read."""
-    database_warning: str | None
-    """A problem with one of the application's files: it is damaged, has no place on this
-    machine, or was set aside."""
-    commit_error: str | None
-    """Why this node's last commit failed, if it did."""
-    database_error: str | None
-    """Why a database cannot be used on this node until you act, and what to do. ``quorumlite
-    health`` fails while this is set."""
     kept_files: list[str]
     """The paths of up to 100 files that this node has set aside, because they were not the
     cluster's databases. They stay until you delete them."""
@@ -940,14 +915,6 @@ class Status(Record, Ready):
     wal_bytes: int
     """The size of the WAL files of this node's open databases in bytes, as of a few seconds
     ago."""
-    wal_warning: str | None
-    """A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the
-    process."""
-    files_warning: str | None
-    """The problems of ``quorumlite run --files`` on this machine, one on each line: the files
-    that are not replicated, that delay commits, or that were set aside."""
-    certificate_warning: str | None
-    """A warning if this node's certificate has expired, or will within four weeks."""
     certificate_seconds_left: int | None
     """For how many more seconds the chain in the option ``cert`` is valid. It is 0 once that
     has expired, and ``None`` without the option."""
@@ -962,6 +929,7 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["leader_id"],
         fields["term"],
         fields["not_serving"],
+        [*map(make_problem, fields["problems"])],
         fields["last_log_index"],
         fields["commit_index"],
         fields["applied_index"],
@@ -972,10 +940,7 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["waiting_entries"],
         fields["address"],
         fields["checked_index"],
-        fields["last_refusal"],
-        fields["clock_warning"],
         fields["backup_index"],
-        fields["backup_error"],
         fields["version"],
         fields["sqlite_version"],
         fields["feature_version"],
@@ -989,31 +954,42 @@ def make_status(fields: dict[str, Any]) -> Status:
         [*map(make_feed_info, fields["feeds"])],
         fields["http_url"],
         fields["owner_pid"],
-        fields["space_warning"],
-        fields["damage"],
         fields["suspended"],
         fields["connected"],
         fields["staleness_us"],
         fields["failures_tolerated"],
-        fields["failover_warning"],
         fields["can_stop"],
         fields["backup_age_us"],
         fields["backup_lag_us"],
-        fields["options_warning"],
         fields["database_used_bytes"],
         fields["disk_free_bytes"],
         fields["active_node"],
         fields["local_read_percent"],
-        fields["database_warning"],
-        fields["commit_error"],
-        fields["database_error"],
         fields["kept_files"],
         fields["unreplicated_files"],
         fields["wal_bytes"],
-        fields["wal_warning"],
-        fields["files_warning"],
-        fields["certificate_warning"],
         fields["certificate_seconds_left"],
+    )
+
+
+class Problem(Record):
+    """Something that needs an operator's attention."""
+
+    code: str
+    """A stable code, such as ``LOW_SPACE``. Later releases may add codes."""
+    severity: Literal['note', 'warning', 'error', 'critical']
+    """``critical`` fails ``quorumlite health``, and so does ``error`` unless ``--ready`` is
+    given. ``warning`` and ``note`` do not. One of ``note``, ``warning``, ``error``,
+    ``critical``."""
+    message: str
+    """What is wrong, and what to do. The wording may change."""
+
+
+def make_problem(fields: dict[str, Any]) -> Problem:
+    return Problem(
+        fields["code"],
+        fields["severity"],
+        fields["message"],
     )
 
 

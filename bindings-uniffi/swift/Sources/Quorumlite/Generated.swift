@@ -210,7 +210,7 @@ public struct Config: Sendable, Hashable {
     public var socket: Bool
     /// Backs up the cluster to an object store or a directory while this node leads, so set it
     /// on every voter. Writes never wait for a backup. Failures are retried, and reported by
-    /// `Status.backupError` and as events.
+    /// `Status.problems` and as events.
     public var backups: Backups?
     /// Backups that initialize an empty data directory, for a standalone node or the first node
     /// of a new cluster. They are ignored if the directory already has a database. The time to
@@ -629,6 +629,9 @@ public struct Status: Sendable, Hashable {
     /// Why writes, and reads that need the leader, currently fail on this node, and what to do.
     /// `nil` if the node serves them.
     public let notServing: String?
+    /// Everything that needs attention. A code occurs once for each of its causes, such as two
+    /// files or two feeds.
+    public let problems: [Problem]
     /// The index of the last entry in this node's log, or 0 if the log is empty.
     public let lastLogIndex: UInt64
     /// The highest log index that this node knows to be committed.
@@ -651,17 +654,9 @@ public struct Status: Sendable, Hashable {
     /// The log index at which the last scrub that found no damage began, or 0 if there was none
     /// since the node opened. See `Config.checkInterval`.
     public let checkedIndex: UInt64
-    /// Why this node last rejected a connection, such as a wrong secret, another cluster or
-    /// missing TLS.
-    public let lastRefusal: String?
-    /// A warning that names the member whose clock is more than 10 seconds away from the
-    /// others, or that set the time of commands so far ahead. See `Node.resetClock`.
-    public let clockWarning: String?
     /// The highest log index that the automatic backups are known to restore, or 0. Members
     /// other than the leader learn it within a few seconds. See `Config.backups`.
     public let backupIndex: UInt64
-    /// The error code and message if automatic backups are failing, or the leader makes none.
-    public let backupError: String?
     /// The version of Quorumlite.
     public let version: String
     /// The version of the bundled SQLite.
@@ -696,12 +691,6 @@ public struct Status: Sendable, Hashable {
     /// The ID of the process that runs the node. Other processes that have the directory open
     /// are its clients.
     public let ownerPid: UInt32
-    /// A warning if the disk or the size quota is nearly or completely used, and what to do. It
-    /// names any other member to which that applies.
-    public let spaceWarning: String?
-    /// The damage to one of this node's databases or to its system database, until that is
-    /// repaired. `nil` if all are sound.
-    public let damage: String?
     /// Whether the node is suspended. See `Node.suspend`.
     public let suspended: Bool
     /// Whether this dial-out replica has a connection to a member, or this member has a leader.
@@ -712,9 +701,6 @@ public struct Status: Sendable, Hashable {
     /// How many more voters can fail before writes stop, as of the last poll of the members. It
     /// is also 0 if they have stopped already, and `nil` on a dial-out replica.
     public let failuresTolerated: UInt32?
-    /// Why the cluster tolerates no failure, and what to do. `nil` if it tolerates one, and on
-    /// a standalone node.
-    public let failoverWarning: String?
     /// Whether a majority of the voters works without this node, as of the last poll of the
     /// members. `Node.members` polls them now.
     public let canStop: Bool
@@ -723,9 +709,6 @@ public struct Status: Sendable, Hashable {
     /// The age of the oldest write that the automatic backups lack, in microseconds. It is 0 if
     /// they lack none, and `nil` if no member is known to have the option `backups`.
     public let backupLagUs: UInt64?
-    /// A warning if the voters differ in an option that takes effect on the leader, such as
-    /// `backups`, `credentials` or `maxDatabaseBytes`.
-    public let optionsWarning: String?
     /// The size of the database without its free pages, in bytes.
     public let databaseUsedBytes: UInt64
     /// The free space on the disk of the data directory in bytes, or `nil` if it is unknown.
@@ -736,14 +719,6 @@ public struct Status: Sendable, Hashable {
     /// The percentage of this node's reads at `acknowledged` that used no network, since it
     /// opened. `nil` before the first such read.
     public let localReadPercent: UInt32?
-    /// A problem with one of the application's files: it is damaged, has no place on this
-    /// machine, or was set aside.
-    public let databaseWarning: String?
-    /// Why this node's last commit failed, if it did.
-    public let commitError: String?
-    /// Why a database cannot be used on this node until you act, and what to do. `quorumlite
-    /// health` fails while this is set.
-    public let databaseError: String?
     /// The paths of up to 100 files that this node has set aside, because they were not the
     /// cluster's databases. They stay until you delete them.
     public let keptFiles: [String]
@@ -753,14 +728,6 @@ public struct Status: Sendable, Hashable {
     /// The size of the WAL files of this node's open databases in bytes, as of a few seconds
     /// ago.
     public let walBytes: UInt64
-    /// A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the
-    /// process.
-    public let walWarning: String?
-    /// The problems of `quorumlite run --files` on this machine, one on each line: the files
-    /// that are not replicated, that delay commits, or that were set aside.
-    public let filesWarning: String?
-    /// A warning if this node's certificate has expired, or will within four weeks.
-    public let certificateWarning: String?
     /// For how many more seconds the chain in the option `cert` is valid. It is 0 once that has
     /// expired, and `nil` without the option.
     public let certificateSecondsLeft: UInt64?
@@ -775,6 +742,7 @@ extension Status {
         leaderId = native.leaderId
         term = native.term
         notServing = native.notServing
+        problems = native.problems.map { Problem($0) }
         lastLogIndex = native.lastLogIndex
         commitIndex = native.commitIndex
         appliedIndex = native.appliedIndex
@@ -785,10 +753,7 @@ extension Status {
         waitingEntries = native.waitingEntries
         address = native.address
         checkedIndex = native.checkedIndex
-        lastRefusal = native.lastRefusal
-        clockWarning = native.clockWarning
         backupIndex = native.backupIndex
-        backupError = native.backupError
         version = native.version
         sqliteVersion = native.sqliteVersion
         featureVersion = native.featureVersion
@@ -802,31 +767,40 @@ extension Status {
         feeds = native.feeds.map { FeedInfo($0) }
         httpUrl = native.httpUrl
         ownerPid = native.ownerPid
-        spaceWarning = native.spaceWarning
-        damage = native.damage
         suspended = native.suspended
         connected = native.connected
         stalenessUs = native.stalenessUs
         failuresTolerated = native.failuresTolerated
-        failoverWarning = native.failoverWarning
         canStop = native.canStop
         backupAgeUs = native.backupAgeUs
         backupLagUs = native.backupLagUs
-        optionsWarning = native.optionsWarning
         databaseUsedBytes = native.databaseUsedBytes
         diskFreeBytes = native.diskFreeBytes
         activeNode = native.activeNode
         localReadPercent = native.localReadPercent
-        databaseWarning = native.databaseWarning
-        commitError = native.commitError
-        databaseError = native.databaseError
         keptFiles = native.keptFiles
         unreplicatedFiles = native.unreplicatedFiles
         walBytes = native.walBytes
-        walWarning = native.walWarning
-        filesWarning = native.filesWarning
-        certificateWarning = native.certificateWarning
         certificateSecondsLeft = native.certificateSecondsLeft
+    }
+}
+
+/// Something that needs an operator's attention.
+public struct Problem: Sendable, Hashable {
+    /// A stable code, such as `LOW_SPACE`. Later releases may add codes.
+    public let code: String
+    /// `critical` fails `quorumlite health`, and so does `error` unless `--ready` is given.
+    /// `warning` and `note` do not. One of `note`, `warning`, `error`, `critical`.
+    public let severity: String
+    /// What is wrong, and what to do. The wording may change.
+    public let message: String
+}
+
+extension Problem {
+    init(_ native: QuorumliteFFI.Problem) {
+        code = native.code
+        severity = native.severity
+        message = native.message
     }
 }
 

@@ -192,7 +192,7 @@ public data class Config(
     /**
      * Backs up the cluster to an object store or a directory while this node leads, so set it
      * on every voter. Writes never wait for a backup. Failures are retried, and reported by
-     * `Status.backupError` and as events.
+     * `Status.problems` and as events.
      */
     val backups: Backups? = null,
     /**
@@ -610,6 +610,11 @@ public data class Status(
      * `null` if the node serves them.
      */
     val notServing: String?,
+    /**
+     * Everything that needs attention. A code occurs once for each of its causes, such as two
+     * files or two feeds.
+     */
+    val problems: List<Problem>,
     /** The index of the last entry in this node's log, or 0 if the log is empty. */
     val lastLogIndex: Long,
     /** The highest log index that this node knows to be committed. */
@@ -637,22 +642,10 @@ public data class Status(
      */
     val checkedIndex: Long,
     /**
-     * Why this node last rejected a connection, such as a wrong secret, another cluster or
-     * missing TLS.
-     */
-    val lastRefusal: String?,
-    /**
-     * A warning that names the member whose clock is more than 10 seconds away from the others,
-     * or that set the time of commands so far ahead. See `Node.resetClock`.
-     */
-    val clockWarning: String?,
-    /**
      * The highest log index that the automatic backups are known to restore, or 0. Members
      * other than the leader learn it within a few seconds. See `Config.backups`.
      */
     val backupIndex: Long,
-    /** The error code and message if automatic backups are failing, or the leader makes none. */
-    val backupError: String?,
     /** The version of Quorumlite. */
     val version: String,
     /** The version of the bundled SQLite. */
@@ -699,16 +692,6 @@ public data class Status(
      * are its clients.
      */
     val ownerPid: Int,
-    /**
-     * A warning if the disk or the size quota is nearly or completely used, and what to do. It
-     * names any other member to which that applies.
-     */
-    val spaceWarning: String?,
-    /**
-     * The damage to one of this node's databases or to its system database, until that is
-     * repaired. `null` if all are sound.
-     */
-    val damage: String?,
     /** Whether the node is suspended. See `Node.suspend`. */
     val suspended: Boolean,
     /**
@@ -726,11 +709,6 @@ public data class Status(
      */
     val failuresTolerated: Int?,
     /**
-     * Why the cluster tolerates no failure, and what to do. `null` if it tolerates one, and on
-     * a standalone node.
-     */
-    val failoverWarning: String?,
-    /**
      * Whether a majority of the voters works without this node, as of the last poll of the
      * members. `Node.members` polls them now.
      */
@@ -742,11 +720,6 @@ public data class Status(
      * they lack none, and `null` if no member is known to have the option `backups`.
      */
     val backupLagUs: Long?,
-    /**
-     * A warning if the voters differ in an option that takes effect on the leader, such as
-     * `backups`, `credentials` or `maxDatabaseBytes`.
-     */
-    val optionsWarning: String?,
     /** The size of the database without its free pages, in bytes. */
     val databaseUsedBytes: Long,
     /** The free space on the disk of the data directory in bytes, or `null` if it is unknown. */
@@ -761,18 +734,6 @@ public data class Status(
      * opened. `null` before the first such read.
      */
     val localReadPercent: Int?,
-    /**
-     * A problem with one of the application's files: it is damaged, has no place on this
-     * machine, or was set aside.
-     */
-    val databaseWarning: String?,
-    /** Why this node's last commit failed, if it did. */
-    val commitError: String?,
-    /**
-     * Why a database cannot be used on this node until you act, and what to do. `quorumlite
-     * health` fails while this is set.
-     */
-    val databaseError: String?,
     /**
      * The paths of up to 100 files that this node has set aside, because they were not the
      * cluster's databases. They stay until you delete them.
@@ -789,17 +750,6 @@ public data class Status(
      */
     val walBytes: Long,
     /**
-     * A warning if a read transaction keeps a WAL above 32 MiB. On Linux, it names the process.
-     */
-    val walWarning: String?,
-    /**
-     * The problems of `quorumlite run --files` on this machine, one on each line: the files
-     * that are not replicated, that delay commits, or that were set aside.
-     */
-    val filesWarning: String?,
-    /** A warning if this node's certificate has expired, or will within four weeks. */
-    val certificateWarning: String?,
-    /**
      * For how many more seconds the chain in the option `cert` is valid. It is 0 once that has
      * expired, and `null` without the option.
      */
@@ -814,6 +764,7 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     leaderId = leaderId,
     term = term.toLong(),
     notServing = notServing,
+    problems = problems.map { it.toPublic() },
     lastLogIndex = lastLogIndex.toLong(),
     commitIndex = commitIndex.toLong(),
     appliedIndex = appliedIndex.toLong(),
@@ -824,10 +775,7 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     waitingEntries = waitingEntries.toLong(),
     address = address,
     checkedIndex = checkedIndex.toLong(),
-    lastRefusal = lastRefusal,
-    clockWarning = clockWarning,
     backupIndex = backupIndex.toLong(),
-    backupError = backupError,
     version = version,
     sqliteVersion = sqliteVersion,
     featureVersion = featureVersion.toInt(),
@@ -841,31 +789,40 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     feeds = feeds.map { it.toPublic() },
     httpUrl = httpUrl,
     ownerPid = ownerPid.toInt(),
-    spaceWarning = spaceWarning,
-    damage = damage,
     suspended = suspended,
     connected = connected,
     stalenessUs = stalenessUs?.toLong(),
     failuresTolerated = failuresTolerated?.toInt(),
-    failoverWarning = failoverWarning,
     canStop = canStop,
     backupAgeUs = backupAgeUs?.toLong(),
     backupLagUs = backupLagUs?.toLong(),
-    optionsWarning = optionsWarning,
     databaseUsedBytes = databaseUsedBytes.toLong(),
     diskFreeBytes = diskFreeBytes?.toLong(),
     activeNode = activeNode,
     localReadPercent = localReadPercent?.toInt(),
-    databaseWarning = databaseWarning,
-    commitError = commitError,
-    databaseError = databaseError,
     keptFiles = keptFiles,
     unreplicatedFiles = unreplicatedFiles,
     walBytes = walBytes.toLong(),
-    walWarning = walWarning,
-    filesWarning = filesWarning,
-    certificateWarning = certificateWarning,
     certificateSecondsLeft = certificateSecondsLeft?.toLong(),
+)
+
+/** Something that needs an operator's attention. */
+public data class Problem(
+    /** A stable code, such as `LOW_SPACE`. Later releases may add codes. */
+    val code: String,
+    /**
+     * `critical` fails `quorumlite health`, and so does `error` unless `--ready` is given.
+     * `warning` and `note` do not. One of `note`, `warning`, `error`, `critical`.
+     */
+    val severity: String,
+    /** What is wrong, and what to do. The wording may change. */
+    val message: String,
+)
+
+internal fun io.quorumlite.ffi.Problem.toPublic() = Problem(
+    code = code,
+    severity = severity,
+    message = message,
 )
 
 /** A member of the cluster. */

@@ -153,7 +153,7 @@ public class ConfigBuilder(dir: String) {
     /**
      * Backs up the cluster to an object store or a directory while this node leads, so set it
      * on every voter. Writes never wait for a backup. Failures are retried, and reported by
-     * `Status.backupError` and as events.
+     * `Status.problems` and as events.
      */
     @JvmOverloads
     public fun backups(url: String, options: Map<String, String> = emptyMap(), key: String? = null, interval: Duration? = null, continuous: Duration? = null, keep: Int? = null, onlyIfChanged: Boolean = true, timestamped: Boolean = true, compress: Boolean = true, oldKeys: List<String> = emptyList(), allowNewKey: Boolean = false): ConfigBuilder =
