@@ -1,9 +1,11 @@
 //! Which statements of a transaction run on the thread of an event loop.
 
 use std::pin::pin;
+use std::sync::mpsc;
 use std::task::{Context, Poll, Waker};
 
 use quorumlite::{Config, ErrorKind, Node, Result, Transaction, params};
+use tokio::runtime::Builder;
 use tokio::task::coop::unconstrained;
 
 use crate::support::{TEST_TIMEOUT, integer};
@@ -20,17 +22,27 @@ async fn begin() -> (Node, Transaction) {
     (node, tx)
 }
 
-/// The number of changes, if the first poll has run `sql`. A worker cannot be that fast every time.
+/// The number of changes, if `sql` can run while no worker is free. An attempt may fail because the
+/// transaction's timeouts are being checked.
 async fn changes_inline(tx: &Transaction, sql: &str) -> Option<Result<u64>> {
-    let mut result = None;
-    for _ in 0..20 {
+    for _ in 0..5 {
+        let busy =
+            Builder::new_current_thread().enable_time().max_blocking_threads(1).build().unwrap();
+        let (release, released) = mpsc::channel::<()>();
+        busy.spawn_blocking(move || released.recv());
         let mut execute = pin!(unconstrained(tx.execute(sql, ())));
-        match execute.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(done) => result = Some(done.map(|done| done.rows_affected())),
-            Poll::Pending => return execute.await.map(|_| None).unwrap(),
+        let context = busy.enter();
+        let first = execute.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        drop((context, release));
+        if first.is_pending() {
+            _ = execute.await;
+        }
+        busy.shutdown_background();
+        if let Poll::Ready(done) = first {
+            return Some(done.map(|done| done.rows_affected()));
         }
     }
-    result
+    None
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -45,7 +57,8 @@ async fn a_short_write_runs_inline_until_it_gets_a_trigger() {
     let trigger = "CREATE TRIGGER audit AFTER INSERT ON t BEGIN INSERT INTO log VALUES (1); END";
     node.execute(trigger, ()).await.unwrap();
     let tx = node.begin(Default::default()).unwrap();
-    assert_eq!(integer(&tx.query("SELECT count(*) FROM t", ()).await.unwrap()), 21);
+    assert_eq!(integer(&tx.query("SELECT count(*) FROM log", ()).await.unwrap()), 0);
+    tx.execute(INSERT, ()).await.unwrap();
     assert!(changes_inline(&tx, INSERT).await.is_none());
     tx.rollback().await;
     node.close().await.unwrap();

@@ -4,7 +4,7 @@
 //! SQLite may change its opcodes. An unknown one that loops would only let a slow write run on an
 //! event loop, and the test below would probably notice it.
 
-use rusqlite::{Connection, OptionalExtension};
+use rusqlite::Connection;
 
 /// Their result can be far larger than their arguments.
 const EXPANDING_FUNCTIONS: &[&str] = &["format", "printf", "randomblob", "replace", "zeroblob"];
@@ -24,18 +24,14 @@ struct Instruction {
     opcode: String,
     p1: i64,
     p2: i64,
-    p3: i64,
     p4: String,
 }
 
 impl Length {
     pub(crate) fn of(sqlite: &Connection, sql: &str) -> Length {
-        let find = || -> rusqlite::Result<_> {
-            let program = explain(sqlite, sql)?;
-            let lengths = (0..program.len()).map(|address| length_at(sqlite, &program, address));
-            Ok(lengths.max())
-        };
-        find().ok().flatten().unwrap_or(Length::Unknown)
+        let program = explain(sqlite, sql).unwrap_or_default();
+        let lengths = (0..program.len()).map(|address| length_at(&program, address));
+        lengths.max().unwrap_or(Length::Unknown)
     }
 }
 
@@ -46,18 +42,17 @@ fn explain(sqlite: &Connection, sql: &str) -> rusqlite::Result<Vec<Instruction>>
             opcode: row.get(1)?,
             p1: row.get(2)?,
             p2: row.get(3)?,
-            p3: row.get(4)?,
             p4: row.get(5).unwrap_or_default(),
         })
     });
     instructions.collect()
 }
 
-fn length_at(sqlite: &Connection, program: &[Instruction], address: usize) -> Length {
+fn length_at(program: &[Instruction], address: usize) -> Length {
     let Instruction { opcode, p2, p4, .. } = &program[address];
     let is_long = match opcode.as_str() {
         "Program" | "VOpen" | "VUpdate" => return Length::Unknown,
-        "Next" => !returns_rows(program, address) && !reads_sequences(sqlite, program, address),
+        "Next" => !returns_rows(program, address) && !is_in_setup(program, address),
         "Prev" | "SorterNext" | "RowSetRead" | "Yield" | "Gosub" | "Clear" | "Count" => true,
         // Each program ends with its set-up, which jumps to its start.
         "Goto" => *p2 <= address as i64 && address + 1 < program.len(),
@@ -69,30 +64,22 @@ fn length_at(sqlite: &Connection, program: &[Instruction], address: usize) -> Le
     if is_long { Length::Long } else { Length::Short }
 }
 
-/// The instruction that has opened the cursor of the `Next` at `address`.
-fn opener(program: &[Instruction], address: usize) -> Option<&Instruction> {
-    let cursor = program[address].p1;
-    let opens = |other: &&Instruction| other.opcode.contains("Open") && other.p1 == cursor;
-    program[..address].iter().rfind(opens)
-}
-
-/// Whether the loop only hands out the rows that the statement has collected, as for RETURNING.
+/// Whether the loop that ends at `address` only hands out rows that the statement has collected, as
+/// for RETURNING.
 fn returns_rows(program: &[Instruction], address: usize) -> bool {
-    let body = program.get(program[address].p2 as usize..address).unwrap_or_default();
-    opener(program, address).is_some_and(|open| open.opcode == "OpenEphemeral")
-        && body.iter().all(|step| matches!(step.opcode.as_str(), "Column" | "ResultRow"))
+    let Instruction { p1: cursor, p2: start, .. } = program[address];
+    let is_copy = |step: &Instruction| {
+        matches!(step.opcode.as_str(), "Column" | "RealAffinity" | "ResultRow")
+    };
+    let body = program.get(start as usize..address);
+    program.iter().any(|open| open.opcode == "OpenEphemeral" && open.p1 == cursor)
+        && body.is_some_and(|body| body.iter().all(is_copy))
 }
 
-/// Whether the loop is over the counters of AUTOINCREMENT, of which each table has at most one.
-fn reads_sequences(sqlite: &Connection, program: &[Instruction], address: usize) -> bool {
-    // Only the set-up does that without any other work in the loop.
-    let is_in_setup = address as i64 > program[0].p2;
-    let is_sequence = |open: &Instruction| {
-        let sql = "SELECT rootpage FROM sqlite_schema WHERE name = 'sqlite_sequence'";
-        let root = sqlite.query_row(sql, [], |row| row.get::<_, i64>(0)).optional();
-        open.opcode == "OpenRead" && open.p3 == 0 && root == Ok(Some(open.p2))
-    };
-    is_in_setup && opener(program, address).is_some_and(is_sequence)
+/// Whether `address` is in the set-up, to which the first instruction jumps. Its only loop is over
+/// the counters of AUTOINCREMENT, of which each table has at most one.
+fn is_in_setup(program: &[Instruction], address: usize) -> bool {
+    address as i64 >= program[0].p2
 }
 
 #[cfg(test)]
