@@ -8,10 +8,12 @@ use std::time::Duration;
 use quorumlite::blocking::Connection;
 use quorumlite::host::block_on;
 use quorumlite::{
-    Config, ErrorCode, ErrorKind, SessionOptions, Statement, Value, WriteOptions, params,
+    Config, ErrorCode, ErrorKind, SessionOptions, Statement, TransactionOptions, Value,
+    WriteOptions, params,
 };
+use tokio::task::spawn_blocking;
 
-use crate::support::TEST_TIMEOUT;
+use crate::support::{Cluster, ENDLESS_TIMEOUT, TEST_TIMEOUT, without_waiting};
 
 const INSERT: &str = "INSERT INTO t(v) VALUES (?)";
 const NUMBERS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
@@ -125,4 +127,32 @@ fn a_caller_that_gives_up_ends_its_statement_and_its_transaction() {
     assert_eq!(stopped.unwrap().unwrap_err().code(), ErrorCode::Cancelled);
     assert_eq!(db.wait(tx.commit()).unwrap_err().code(), ErrorCode::Cancelled);
     assert_eq!(count(&db), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_write_keeps_its_timeout_while_another_node_has_the_lock() {
+    let cluster = Cluster::start_with(|config| config.timeout(ENDLESS_TIMEOUT)).await;
+    let leader = cluster.leader().await;
+    let node = cluster.nodes[leader].clone();
+    let write = move |sql: &'static str, timeout| {
+        let node = node.clone();
+        let options = WriteOptions { key: None, timeout };
+        spawn_blocking(move || block_on(node.execute_with(sql.into(), options), None).unwrap())
+    };
+    write("CREATE TABLE t(v)", None).await.unwrap().unwrap();
+    for _ in 0..20 {
+        write("INSERT INTO t VALUES (1)", None).await.unwrap().unwrap();
+    }
+    let patient = TransactionOptions {
+        idle_timeout: ENDLESS_TIMEOUT,
+        total_timeout: ENDLESS_TIMEOUT,
+        ..Default::default()
+    };
+    let holder = cluster.nodes[(leader + 1) % 3].begin(patient).unwrap();
+    holder.execute("DELETE FROM t", ()).await.unwrap();
+    let late = write("INSERT INTO t VALUES (2)", Some(Duration::from_millis(300)));
+    let error = without_waiting(late).await.unwrap().unwrap_err();
+    assert!(matches!(error.kind(), ErrorKind::Busy | ErrorKind::Timeout), "{error}");
+    holder.rollback().await;
+    cluster.close().await;
 }

@@ -41,8 +41,8 @@ pub(crate) struct LeaseTable {
     queues: Mutex<LeaseQueues>,
     /// Wakes the requests whose answer is delayed.
     changed: watch::Sender<()>,
-    /// The databases for which this leader is running single writes.
-    executing: Mutex<BTreeSet<String>>,
+    /// The databases for which this leader is running single writes, once for each thread.
+    executing: Mutex<Vec<String>>,
 }
 
 /// What to do about a request now.
@@ -231,11 +231,14 @@ impl LeaseTable {
 
     /// Gives this leader every second time slice of `database`, because it writes for all nodes.
     pub(crate) fn begin_single_writes(&self, database: &str) {
-        self.executing.lock().insert(database.to_owned());
+        self.executing.lock().push(database.to_owned());
     }
 
     pub(crate) fn end_single_writes(&self, database: &str) {
-        self.executing.lock().remove(database);
+        let mut executing = self.executing.lock();
+        if let Some(position) = executing.iter().position(|name| name == database) {
+            executing.swap_remove(position);
+        }
     }
 
     /// Another node that has a lease from this leader.

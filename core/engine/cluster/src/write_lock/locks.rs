@@ -85,6 +85,14 @@ impl Locks {
         result
     }
 
+    /// Whether a writer would probably get the lock of `name` without waiting.
+    pub(crate) fn is_free(&self, name: &str) -> bool {
+        self.all.lock().get(name).map_or(!self.needs_lease, |lock| {
+            let has_lease = !self.needs_lease || lock.has_lease() && !lock.is_time_slice_over();
+            has_lease && !lock.is_held() && lock.waiters.is_empty()
+        })
+    }
+
     pub(super) fn all(&self) -> MutexGuard<'_, BTreeMap<String, Lock>> {
         self.all.lock()
     }

@@ -44,7 +44,7 @@ impl Seats {
     }
 
     /// Runs `job` on this thread, which waits for its commit until `deadline`. Returns the job, which
-    /// has had no effect then, if the seat is taken or it could not be finished at once.
+    /// has had no effect then, if the seat or the lock is taken, or it could not be finished at once.
     pub(super) fn run(
         self: &Arc<Self>,
         database: &str,
@@ -53,6 +53,9 @@ impl Seats {
         threads: &TaskTracker,
         closing: &Cancel,
     ) -> Option<Job> {
+        if !self.databases.write_locks.locks.is_free(database) {
+            return Some(job);
+        }
         let Some(Taken { queue, .. }) = &self.take(database) else { return Some(job) };
         let _running = threads.token();
         queue.push(job);

@@ -72,8 +72,17 @@ pub(super) struct Worker<'a> {
 #[derive(Clone, Copy)]
 struct CallerTime {
     runs_until: Instant,
-    /// For the commit.
+    /// For the other nodes.
     waits_until: Instant,
+}
+
+impl CallerTime {
+    /// No timer ends the call while its thread blocks, so the connection must keep the deadline.
+    fn limit_waits(self, connection: &mut Connection) {
+        let left = self.waits_until.saturating_duration_since(env::now());
+        let timeout = &mut connection.native().options().timeout;
+        *timeout = left.min(*timeout);
+    }
 }
 
 impl<'a> Worker<'a> {
@@ -120,9 +129,9 @@ impl<'a> Worker<'a> {
     /// Runs the queue's only job for its caller, who waits for the commit until `deadline`. The job
     /// stays in the queue if it needs more than [`CALLER_TIME`] or one attempt.
     pub(super) fn run_briefly(mut self, deadline: Instant) {
-        let runs_until = env::now() + CALLER_TIME;
-        self.caller = Some(CallerTime { runs_until, waits_until: deadline });
         while let Some(mut items) = self.queue.take(self.generation, &[]) {
+            let runs_until = env::now() + CALLER_TIME;
+            self.caller = Some(CallerTime { runs_until, waits_until: deadline });
             let Some(ending) = self.run_batch(&mut items) else { return };
             self.finish(&items, ending);
             // A batch that has had to wait for the lock leaves that to the next.
@@ -254,7 +263,8 @@ impl<'a> Worker<'a> {
             return Ok(kept);
         }
         let mount = pool.mount();
-        let timeout = self.databases.timeout;
+        let left = self.caller.map(|caller| caller.waits_until.saturating_duration_since(env::now()));
+        let timeout = left.map_or(self.databases.timeout, |left| left.min(self.databases.timeout));
         let options =
             Options { timeout, consistency: Consistency::None, ..mount.default_options() };
         Connection::open(mount, &self.queue.name, options)
@@ -266,6 +276,9 @@ impl<'a> Worker<'a> {
             Ok(connection) => self.connection.insert(connection),
             Err(error) => return Some(Err(error)),
         };
+        if let Some(caller) = self.caller {
+            caller.limit_waits(connection);
+        }
         let runs_until = self.caller.map(|caller| caller.runs_until);
         let requests = items.iter().map(|item| {
             let write = item.write();
@@ -311,8 +324,7 @@ impl<'a> Worker<'a> {
         };
         let (receipts, results) = encode_receipts(items, ran)?;
         if let Some(caller) = self.caller {
-            let left = caller.waits_until.saturating_duration_since(env::now());
-            connection.native().options().timeout = left.min(self.databases.timeout);
+            caller.limit_waits(connection);
         }
         let has_outbox_write = items.iter().any(|item| item.write().receipt.outbox.is_some());
         let index = match connection.commit(receipts.into()) {
