@@ -84,7 +84,9 @@ impl Client {
         let interruption = interruption.zip(grace_time(&call).map(|grace| env::now() + grace));
         let has_stopped = Cell::new(false);
         let signals = signal_count();
-        let is_signalled = || effect == Effect::None && signal_count() != signals;
+        // A caller that can stop runs the signal's handler, and so knows whether to.
+        let heeds_signals = effect == Effect::None && !env::caller::can_stop();
+        let is_signalled = || heeds_signals && signal_count() != signals;
         let should_stop = || {
             let due = interruption.filter(|(_, earliest)| env::now() >= *earliest);
             has_stopped
