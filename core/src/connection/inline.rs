@@ -6,7 +6,7 @@
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{ConflictCause, Error, ErrorCode, Result};
+use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{INLINE_TIMEOUT, Length, Limits, MAX_INLINE_BYTES, Verb, is_query};
 
@@ -33,15 +33,9 @@ impl State {
         };
         self.opened()?.native().set_may_block(true);
         // Only the repair of a damaged page would have had to wait, and that costs the lock.
-        let has_lost_lock = |error: &Error| error.code() == ErrorCode::SQLITE_BUSY;
-        let result = result?.map_err(|error| {
-            if !has_lost_lock(&error) {
-                return error;
-            }
-            let message = "the transaction has met a page that is being repaired: run it again";
-            let conflict = Error::conflict(ConflictCause::SnapshotLost, message);
-            self.abort(conflict.clone());
-            conflict
+        let result = result?.map_err(|error| match error.code() {
+            ErrorCode::SQLITE_BUSY => self.lose_snapshot(),
+            _ => error,
         });
         if self.is_session() {
             // The result reports it.

@@ -59,6 +59,10 @@ impl State {
         let Some(statement) = self.adapt_to_migration(statement, limits)? else {
             return Ok(TransactionResult::default());
         };
+        // A failed look at the statement can end the transaction, and it would then commit alone.
+        if self.open.is_some() && !self.connection()?.in_transaction() {
+            return Err(self.lose_snapshot());
+        }
         let verb = Verb::of(&statement.sql);
         if let Some(open) = &mut self.open {
             open.has_run_change |= verb == Verb::Change;

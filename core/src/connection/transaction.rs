@@ -1,7 +1,7 @@
 //! How a connection begins a transaction, takes the write lock, uses savepoints and rolls back.
 
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
+use quorumlite_base::error::{ConflictCause, Effect, Error, ErrorCode, Result};
 use quorumlite_base::statement::Params;
 use quorumlite_sqlite::{Connection, Limits};
 
@@ -80,6 +80,14 @@ impl State {
             pooled.discard_after(&reason);
         }
         self.failure = Some(reason);
+    }
+
+    /// Rolls back a transaction that could not read a page, and returns the conflict to report.
+    pub(super) fn lose_snapshot(&mut self) -> Error {
+        let message = "the transaction could not read a page of its snapshot: run it again";
+        let conflict = Error::conflict(ConflictCause::SnapshotLost, message);
+        self.abort(conflict.clone());
+        conflict
     }
 
     /// The transaction ends even if this fails.
