@@ -29,8 +29,8 @@ pub(crate) use writes::{ClaimSet, claim_of};
 pub(crate) const SOCKET: &str = "quorumlite.sock";
 /// The first bytes of a connection.
 pub(crate) const PREAMBLE: &[u8; 12] = b"quorumlite\0\x05";
-/// The supported versions. A release must include the newest one of the previous release.
-pub(crate) const VERSIONS: RangeInclusive<u32> = 1..=1;
+/// The supported versions. Version 1 has no list of problems, so `health` would pass across it.
+pub(crate) const VERSIONS: RangeInclusive<u32> = 2..=2;
 /// The size limit of an encoded request.
 pub(crate) const MAX_REQUEST_BYTES: usize = 65 << 20;
 /// The size limit of an encoded reply, which is that of protobuf.
