@@ -26,7 +26,7 @@ impl State {
         }
         let limits = self.limits(closed);
         self.opened()?.native().set_may_block(false);
-        let result = match (self.opened()?.length(&statement.sql, &limits), is_change) {
+        let result = match (self.opened()?.length(statement, &limits), is_change) {
             (Length::Short, true) => Some(self.run(statement.clone(), &limits)),
             (Length::Short | Length::Long, false) => self.try_query(statement, limits),
             _ => None,

@@ -31,6 +31,8 @@ pub struct Access {
     pub attaches: bool,
     /// Whether it calls `last_insert_rowid()`, even through a view or a trigger.
     pub reads_last_rowid: bool,
+    /// The same for `changes()`.
+    pub(crate) reads_changes: bool,
     /// The tables of the main database that it uses. One that is only joined by USING may be
     /// missing.
     pub tables: BTreeSet<String>,
@@ -91,7 +93,8 @@ impl Access {
             }
             (ffi::SQLITE_ATTACH, _) => self.attaches = true,
             (ffi::SQLITE_FUNCTION, _) => {
-                self.reads_last_rowid |= action.second == Some("last_insert_rowid")
+                self.reads_last_rowid |= action.second == Some("last_insert_rowid");
+                self.reads_changes |= action.second == Some("changes");
             }
             (ffi::SQLITE_ALTER_TABLE, database) => self.altered = Some((database.into(), name())),
             _ => {}

@@ -2,9 +2,9 @@
 //! (<https://www.sqlite.org/opcode.html>).
 //!
 //! SQLite may change its opcodes. An unknown one that loops would only let a slow write run on an
-//! event loop, and the test below would probably notice it.
+//! event loop, and the test in `connection/facts.rs` would probably notice it.
 
-use rusqlite::Connection;
+use quorumlite_base::value::Value;
 
 /// Their result can be far larger than their arguments.
 const EXPANDING_FUNCTIONS: &[&str] = &["format", "printf", "randomblob", "replace", "zeroblob"];
@@ -28,24 +28,20 @@ struct Instruction {
 }
 
 impl Length {
-    pub(crate) fn of(sqlite: &Connection, sql: &str) -> Length {
-        let program = explain(sqlite, sql).unwrap_or_default();
+    /// `listing` is the result of EXPLAIN.
+    pub(crate) fn of(listing: &[Vec<Value>]) -> Length {
+        let program = Vec::from_iter(listing.iter().map(|row| Instruction::of(row)));
         let lengths = (0..program.len()).map(|address| length_at(&program, address));
         lengths.max().unwrap_or(Length::Unknown)
     }
 }
 
-fn explain(sqlite: &Connection, sql: &str) -> rusqlite::Result<Vec<Instruction>> {
-    let mut statement = sqlite.prepare(&format!("EXPLAIN {sql}"))?;
-    let instructions = statement.raw_query().mapped(|row| {
-        Ok(Instruction {
-            opcode: row.get(1)?,
-            p1: row.get(2)?,
-            p2: row.get(3)?,
-            p4: row.get(5).unwrap_or_default(),
-        })
-    });
-    instructions.collect()
+impl Instruction {
+    fn of(row: &[Value]) -> Instruction {
+        let text = |column: usize| row[column].as_str().unwrap_or_default().to_owned();
+        let number = |column: usize| row[column].as_i64().unwrap_or_default();
+        Instruction { opcode: text(1), p1: number(2), p2: number(3), p4: text(5) }
+    }
 }
 
 fn length_at(program: &[Instruction], address: usize) -> Length {
@@ -80,55 +76,4 @@ fn returns_rows(program: &[Instruction], address: usize) -> bool {
 /// the counters of AUTOINCREMENT, of which each table has at most one.
 fn is_in_setup(program: &[Instruction], address: usize) -> bool {
     address as i64 >= program[0].p2
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Length::{Long, Short, Unknown};
-    use super::*;
-
-    const SCHEMA: &str = "
-        PRAGMA foreign_keys = ON;
-        CREATE TABLE item(id INTEGER PRIMARY KEY, name TEXT UNIQUE, size INTEGER CHECK (size > 0));
-        CREATE TABLE counted(id INTEGER PRIMARY KEY AUTOINCREMENT, at DEFAULT CURRENT_TIMESTAMP);
-        CREATE TABLE parent(id INTEGER PRIMARY KEY);
-        CREATE TABLE child(parent REFERENCES parent ON DELETE CASCADE);
-        CREATE TABLE audited(id);
-        CREATE TRIGGER audit AFTER INSERT ON audited BEGIN SELECT 1; END;
-        CREATE VIRTUAL TABLE search USING fts5(body);
-    ";
-
-    #[test]
-    fn only_statements_without_loops_are_short() {
-        crate::initialize().unwrap();
-        let sqlite = Connection::open_in_memory().unwrap();
-        sqlite.execute_batch(SCHEMA).unwrap();
-        for (sql, length) in [
-            ("INSERT INTO item(name, size) VALUES (?, ?)", Short),
-            ("INSERT INTO item(name) VALUES (lower(?)) RETURNING id, name", Short),
-            ("INSERT INTO item(name) VALUES (?) ON CONFLICT(name) DO UPDATE SET size = 2", Short),
-            ("INSERT INTO counted DEFAULT VALUES", Short),
-            ("INSERT INTO child VALUES (?)", Short),
-            ("UPDATE item SET size = size + 1 WHERE id = ?", Short),
-            ("DELETE FROM item WHERE name = ?", Short),
-            ("UPDATE item SET size = 1", Long),
-            ("UPDATE item SET name = upper(name) WHERE id > ?", Long),
-            ("DELETE FROM item", Long),
-            ("DELETE FROM item WHERE size = ? RETURNING id", Long),
-            ("INSERT INTO item(size) SELECT count(*) FROM counted", Long),
-            ("INSERT INTO item(name) VALUES (zeroblob(?))", Long),
-            (
-                "WITH n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) INSERT INTO child SELECT * FROM n",
-                Long,
-            ),
-            ("SELECT * FROM item", Long),
-            ("DELETE FROM parent WHERE id = ?", Unknown),
-            ("INSERT INTO audited VALUES (?)", Unknown),
-            ("INSERT INTO search VALUES (?)", Unknown),
-            ("SELECT * FROM search(?)", Unknown),
-            ("INSERT INTO missing VALUES (1)", Unknown),
-        ] {
-            assert_eq!(Length::of(&sqlite, sql), length, "{sql}");
-        }
-    }
 }

@@ -2,9 +2,11 @@
 //! the schema and the settings, so it is kept only until SQLite has to compile statements again.
 
 use quorumlite_base::error::Result;
+use quorumlite_base::statement::Statement;
 
 use super::compile::SCHEMA_PROBE;
 use super::{Connection, Limits};
+use crate::bind::bind;
 use crate::guards::vector_tables::is_vector_table;
 use crate::prepared::{Facts, Prepared};
 use crate::program::Length;
@@ -20,13 +22,27 @@ impl Connection {
         found.unwrap_or(false)
     }
 
-    /// How long `sql` may run. It is [`Length::Unknown`] if that does not compile.
-    pub fn length(&mut self, sql: &str, limits: &Limits) -> Length {
-        let found = self.with_facts(sql, limits, |this, prepared| {
-            let find = || this.trusted(|this| Length::of(&this.sqlite, sql));
-            *prepared.facts.length.get_or_insert_with(find)
+    /// How long `statement` may run, which it must do next. It is [`Length::Unknown`] if it cannot.
+    pub fn length(&mut self, statement: &Statement, limits: &Limits) -> Length {
+        let found = self.with_facts(&statement.sql, limits, |this, prepared| {
+            if prepared.facts.length.is_none() && bind(prepared, &statement.params).is_ok() {
+                prepared.facts.length = Some(this.find_length(&statement.sql));
+            }
+            prepared.facts.length
         });
-        found.unwrap_or(Length::Unknown)
+        found.ok().flatten().unwrap_or(Length::Unknown)
+    }
+
+    /// Listing the program of a write sets `changes()` to 0, so one that reads that is not listed.
+    fn find_length(&mut self, sql: &str) -> Length {
+        let list = |this: &mut Connection| -> Result<Vec<_>> {
+            let mut listing = this.compile(&format!("EXPLAIN {sql}"))?;
+            if listing.access.reads_changes {
+                return Ok(Vec::new());
+            }
+            std::iter::from_fn(|| listing.step(true).transpose()).collect()
+        };
+        Length::of(&self.trusted(list).unwrap_or_default())
     }
 
     /// Runs `work` on the statement `sql`, whose facts are current or missing.
@@ -59,5 +75,56 @@ impl Connection {
         let stepped = probe.step(false);
         probe.reset();
         stepped.map(|_| probe.recompilations())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Length::{Long, Short, Unknown};
+    use super::*;
+
+    const SCHEMA: &str = "
+        PRAGMA foreign_keys = ON;
+        CREATE TABLE item(id INTEGER PRIMARY KEY, name TEXT UNIQUE, size INTEGER CHECK (size > 0));
+        CREATE TABLE counted(id INTEGER PRIMARY KEY AUTOINCREMENT, at DEFAULT CURRENT_TIMESTAMP);
+        CREATE TABLE parent(id INTEGER PRIMARY KEY);
+        CREATE TABLE child(parent REFERENCES parent ON DELETE CASCADE);
+        CREATE TABLE audited(id);
+        CREATE TRIGGER audit AFTER INSERT ON audited BEGIN SELECT 1; END;
+        CREATE VIRTUAL TABLE search USING fts5(body);
+    ";
+
+    #[test]
+    fn only_statements_without_loops_are_short() {
+        let mut connection = Connection::open_plain(":memory:".as_ref(), Default::default()).unwrap();
+        connection.trusted(|this| this.sqlite.execute_batch(SCHEMA)).unwrap();
+        for (sql, length) in [
+            ("INSERT INTO item(name, size) VALUES (?, ?)", Short),
+            ("INSERT INTO item(name) VALUES (lower(?)) RETURNING id, name", Short),
+            ("INSERT INTO item(name) VALUES (?) ON CONFLICT(name) DO UPDATE SET size = 2", Short),
+            ("INSERT INTO counted DEFAULT VALUES", Short),
+            ("INSERT INTO child VALUES (?)", Short),
+            ("UPDATE item SET size = size + 1 WHERE id = ?", Short),
+            ("DELETE FROM item WHERE name = ?", Short),
+            ("UPDATE item SET size = 1", Long),
+            ("UPDATE item SET name = upper(name) WHERE id > ?", Long),
+            ("DELETE FROM item", Long),
+            ("DELETE FROM item WHERE size = ? RETURNING id", Long),
+            ("INSERT INTO item(size) SELECT count(*) FROM counted", Long),
+            ("INSERT INTO item(name) VALUES (zeroblob(?))", Long),
+            (
+                "WITH n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) INSERT INTO child SELECT * FROM n",
+                Long,
+            ),
+            ("SELECT * FROM item", Long),
+            ("DELETE FROM parent WHERE id = ?", Unknown),
+            ("INSERT INTO audited VALUES (?)", Unknown),
+            ("INSERT INTO search VALUES (?)", Unknown),
+            ("SELECT * FROM search(?)", Unknown),
+            ("INSERT INTO item(size) VALUES (changes())", Unknown),
+            ("INSERT INTO missing VALUES (1)", Unknown),
+        ] {
+            assert_eq!(connection.find_length(sql), length, "{sql}");
+        }
     }
 }
