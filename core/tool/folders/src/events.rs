@@ -92,6 +92,8 @@ struct Queue {
     replicated: u64,
     /// The number of events at the front whose files may have been read already.
     taken: usize,
+    /// The number of events at the last [`Events::after`] of this batch, which follows each only once.
+    shown: usize,
     /// Each has its barrier, which never decreases.
     waiters: VecDeque<(u64, oneshot::Sender<Result<()>>)>,
     /// The names whose changes need no event, because they are excluded.
@@ -115,6 +117,7 @@ impl Events {
                 events: VecDeque::new(),
                 replicated: 0,
                 taken: 0,
+                shown: 0,
                 waiters: VecDeque::new(),
                 ignored: HashMap::new(),
                 drained_at: stat::now(),
@@ -254,6 +257,7 @@ impl Events {
     pub(crate) fn after(&self, count: usize) -> Vec<Event> {
         let mut queue = self.queue.lock();
         self.drain(&mut queue);
+        queue.shown = queue.events.len();
         queue.events.iter().skip(count).cloned().collect()
     }
 
@@ -263,6 +267,7 @@ impl Events {
         let mut queue = self.queue.lock();
         queue.refusal.clone_from(&refusal);
         let count = std::mem::take(&mut queue.taken);
+        queue.shown = 0;
         queue.events.drain(..count);
         queue.replicated += count as u64;
         let passed = queue.waiters.partition_point(|(barrier, _)| *barrier <= queue.replicated);
@@ -372,7 +377,7 @@ impl Queue {
         } else {
             Event { watch, name: OsString::new(), action: Action::Overflow(self.drained_at) }
         };
-        if last != Some(&event) {
+        if last != Some(&event) || self.events.len() == self.shown {
             self.events.push_back(event);
         }
     }
@@ -424,6 +429,15 @@ mod tests {
         events.finish(None);
         barrier.try_recv().unwrap().unwrap();
         assert_eq!(take(&events), ["later"]);
+    }
+
+    #[test]
+    fn a_write_to_a_file_that_is_being_followed_has_its_own_event() {
+        let (home, events) = watched();
+        std::fs::write(home.path().join("copy"), "half").unwrap();
+        let count = events.after(0).len();
+        std::fs::write(home.path().join("copy"), "the whole").unwrap();
+        assert_eq!(events.after(count).len(), 1);
     }
 
     #[test]

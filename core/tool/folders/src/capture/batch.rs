@@ -26,10 +26,10 @@ use crate::replica::Replica;
 use crate::stat::{self, Stat};
 use crate::tree::{Digest, Id, Slot, TOP};
 
-/// A batch stops looking for moved files after both this many passes and this much time since the
-/// first. Several threads that make temporary files without a pause would otherwise never let it end.
-const MAX_PASSES: usize = 10;
-const MAX_SEARCH_TIME: Duration = Duration::from_secs(1);
+/// The user is warned of a search for moved files after both this many passes and this much time. It
+/// still continues: a batch that ended early could lack a file, or delete its only stored copy.
+const QUIET_PASSES: usize = 10;
+const QUIET_SEARCH_TIME: Duration = Duration::from_secs(1);
 /// A file's times may be this much earlier than the wall clock at its change.
 const TIME_RESOLUTION: i64 = seconds(2);
 /// For each of this many bytes that were read in vain, the next batch begins a millisecond later, up
@@ -139,7 +139,6 @@ impl<'a> Batch<'a> {
         if work.retries_skipped {
             self.retry_skipped();
         }
-        self.pending.extend(self.watched.postponed.drain(..).map(|slot| (slot, Suspicion::ALL)));
         let own_count = work.events.len();
         let mut followed = Followed::after(&work.events);
         self.examine_events(&work.events)?;
@@ -151,11 +150,10 @@ impl<'a> Batch<'a> {
             if events.is_empty() && !may_find_displaced {
                 break;
             }
-            if pass >= MAX_PASSES && search_began.elapsed() > MAX_SEARCH_TIME {
-                self.postpone_deletions();
+            if pass >= QUIET_PASSES && search_began.elapsed() > QUIET_SEARCH_TIME {
                 self.report_moving_files();
-                break;
             }
+            self.events.check_running()?;
             self.pending.append(&mut self.displaced);
             self.read.clear();
             self.current = None;
@@ -191,22 +189,6 @@ impl<'a> Batch<'a> {
             self.open_if_in_place(id).inspect(|directory| directory.await_name_changes());
         }
         trail.follow(&self.events.after(own_count), followed)
-    }
-
-    /// Leaves the detached entries where they were, as far as possible. One of them may be the only
-    /// stored copy of a file that was not found.
-    fn postpone_deletions(&mut self) {
-        let Batch { replica, watched, detached, displaced, .. } = self;
-        watched.postponed.extend(take(displaced).into_keys());
-        detached.retain(|id, path| {
-            let tree = &mut replica.tree;
-            let entry =
-                tree.get(*id).filter(|entry| tree.child(entry.parent, &entry.name).is_none());
-            let Some(entry) = entry.filter(|_| path.is_some()).cloned() else { return true };
-            watched.postponed.push(entry.slot());
-            tree.insert(entry);
-            false
-        });
     }
 
     fn report_moving_files(&mut self) {
@@ -285,8 +267,11 @@ impl<'a> Batch<'a> {
                     Walk::Found(directory) => self.current = Some((slot.0, directory.into())),
                     Walk::Astray(parent, wrong) => {
                         self.examine(&parent, wrong.0, &wrong.1, Suspicion::ALL)?;
-                        // A skipped folder is scanned once it can be read.
-                        if !self.watched.skipped.contains_key(&wrong) {
+                        // A skipped folder is scanned once it can be read. The entry of an excluded
+                        // one never changes, so waiting for it would not end.
+                        let path = parent.path.join(&wrong.1);
+                        let is_excluded = self.replica.selection.is_excluded(&path);
+                        if !is_excluded && !self.watched.skipped.contains_key(&wrong) {
                             self.displaced.insert(slot, suspicion);
                         }
                         continue;

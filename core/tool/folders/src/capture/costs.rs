@@ -47,12 +47,11 @@ impl Costs {
         notices.set(Topic::Costly, path, text);
     }
 
-    /// Records that a batch has given up following some files. The notice is filed under `path`.
+    /// Records that a batch has been following some files for long. The notice is filed under `path`.
     pub(super) fn record_moving(&mut self, path: &Path, notices: &Notices) {
         self.0.insert(path.to_owned(), (0, Instant::now()));
-        let text = "some files of --files are renamed or replaced faster than they can be read. They \
-                    delay commits, and are replicated only once they stay in place. If they are \
-                    temporary, leave them out with --exclude";
+        let text = "some files of --files are renamed or replaced faster than they can be read. Commits \
+                    wait until they are found. If they are temporary, leave them out with --exclude";
         notices.set(Topic::Costly, path, text.to_owned());
     }
 

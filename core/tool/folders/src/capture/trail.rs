@@ -11,7 +11,8 @@
 //! - The same goes for a file that moves out of sight, because a new folder has no watch yet.
 //! - A file can leave a new folder without any event. So each name that was written before that folder
 //!   had its watch is a lead. If such a lead is a new folder too, this repeats only while the batch
-//!   knows of a file that is gone. Otherwise, unpacking an archive would delay every commit to its end.
+//!   knows of a file that is gone, even one that it has never seen. Otherwise, unpacking an archive
+//!   would delay every commit to its end.
 //! - A folder can leave a new one without any event too, and the new one can then move into it. So a
 //!   move into a folder that was not found also makes all written names leads.
 
@@ -60,7 +61,7 @@ pub(super) struct Followed {
     removed: HashSet<Name>,
     /// The renames that matter, and whose second events have not been seen.
     open_moves: HashSet<u32>,
-    /// A file that the batch needs has left its name, and no event says where it is.
+    /// A file that the batch may need has left its name, and no event says where it is.
     has_lost_file: bool,
 }
 
@@ -72,6 +73,7 @@ impl Followed {
             match event.action {
                 Action::MovedFrom(number) => _ = followed.open_moves.insert(number),
                 Action::MovedTo(number) => _ = followed.open_moves.remove(&number),
+                Action::Deleted => followed.has_lost_file = true,
                 _ => {}
             }
             match event.action {
@@ -159,6 +161,8 @@ struct Search<'a> {
     written: HashMap<Name, usize>,
     /// For each rename so far that lacks its second event, whether its file was in `written`.
     moves: HashMap<u32, bool>,
+    /// A file was deleted so far. It may have been copied or linked into a folder without a watch.
+    has_deleted: bool,
     chosen: Vec<usize>,
 }
 
@@ -190,6 +194,7 @@ impl<'a> Search<'a> {
             complete_moves,
             written: HashMap::new(),
             moves: HashMap::new(),
+            has_deleted: false,
             chosen: Vec::new(),
         }
     }
@@ -222,6 +227,7 @@ impl<'a> Search<'a> {
                 }
             }
             Action::Deleted => {
+                self.has_deleted = true;
                 self.written.remove(&name);
                 if self.may_have_missed(&name, position) {
                     self.look_for_lost_file();
@@ -255,7 +261,7 @@ impl<'a> Search<'a> {
     /// Until now, anything may have happened to a file in a folder that the pass has listed.
     fn leave_new_folders(&mut self) {
         let has_open_move = !self.followed.open_moves.is_empty() || !self.moves.is_empty();
-        self.followed.has_lost_file |= has_open_move;
+        self.followed.has_lost_file |= has_open_move || self.has_deleted;
         let is_first_pass = self.followed.positions.is_empty();
         if is_first_pass || self.followed.has_lost_file {
             self.choose_written();
@@ -386,6 +392,29 @@ mod tests {
                 chosen.extend(trail.follow(&later, &mut followed));
             }
             assert_eq!(chosen, expected);
+        }
+    }
+
+    #[test]
+    fn a_file_that_was_deleted_unseen_is_followed_through_new_folders() {
+        let all = events(&[
+            (Created, "first"),
+            (Created, "upload"),
+            (Deleted, "upload"),
+            (Created, "second"),
+            (Created, "third"),
+        ]);
+        // The deletion is one of the batch's own events, or a later one.
+        for own_count in [3, 1] {
+            let (own, later) = all.split_at(own_count);
+            let mut followed = Followed::after(own);
+            let mut chosen = Vec::new();
+            for (watch, event_count) in [(2, 4), (3, 5)] {
+                let mut trail = Trail::default();
+                trail.note_listed(watch, event_count);
+                chosen.extend(trail.follow(later, &mut followed));
+            }
+            assert_eq!(chosen, &all[3..]);
         }
     }
 

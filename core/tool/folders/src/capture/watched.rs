@@ -23,8 +23,6 @@ pub(super) struct Watched {
 
     /// The names that are not replicated.
     pub(super) skipped: BTreeMap<Slot, Skipped>,
-    /// The names that the last batch has left to the next.
-    pub(super) postponed: Vec<Slot>,
     /// The names that have got a file last.
     pub(super) created: VecDeque<Slot>,
     pub(super) costs: Costs,
