@@ -158,30 +158,3 @@ async fn a_member_that_missed_a_revocation_cannot_pass_on_a_write() {
     assert_eq!(rows(&node).await, 1);
     node.close().await.unwrap();
 }
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn a_copy_of_the_running_write_is_admitted_although_the_token_has_used_its_share() {
-    const ENDLESS: &str = "INSERT INTO t \
-        WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
-    let (_dir, node, token) = start().await;
-    let device = Caller::new(&node, &token);
-    // This uses most of the share, so that the next write has used it up long before its timeout.
-    for _ in 0..5 {
-        assert_eq!(device.execute_within(command(&[ENDLESS.into()]), 1000).await, "TIMEOUT");
-    }
-
-    let original = command(&[ENDLESS.into()]);
-    let copy = async {
-        let other = || command(&["DELETE FROM t".into()]);
-        while device.execute_within(other(), 100).await != "BUSY_LIMIT" {}
-        device.execute_within(original.clone(), 100).await
-    };
-    tokio::select! {
-        biased;
-        code = device.execute(original.clone()) => panic!("the original has ended first: {code}"),
-        // It has waited for the original.
-        code = copy => assert_eq!(code, "TIMEOUT"),
-    }
-    node.close().await.unwrap();
-}

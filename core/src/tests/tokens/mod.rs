@@ -18,8 +18,6 @@ use quorumlite_transport::{Build, CallError, Client, ClusterId, Lane, Local, Sec
 use super::TEST_TIMEOUT;
 use crate::{Node, Statement};
 
-const RUN_MS: u64 = 30_000;
-
 /// Claims to be the member `n1` at another address.
 struct Impostor(Option<ClusterId>, Build);
 
@@ -67,11 +65,7 @@ impl Caller {
 
     /// Returns the error code, or "ok".
     async fn execute(&self, write: proto::Write) -> String {
-        self.execute_within(write, RUN_MS).await
-    }
-
-    async fn execute_within(&self, write: proto::Write, run_ms: u64) -> String {
-        let answer = self.call(Method::Execute as u32, request_within(vec![write], run_ms)).await;
+        let answer = self.call(Method::Execute as u32, request(vec![write])).await;
         code(answer.and_then(|body| group_from_proto(codec::decode(body, "results")?)?.remove(0)))
     }
 
@@ -102,16 +96,13 @@ fn with_id(write: proto::Write, change: impl FnOnce(&mut RequestId)) -> proto::W
 }
 
 fn request(writes: Vec<proto::Write>) -> Bytes {
-    request_within(writes, RUN_MS)
-}
-
-fn request_within(writes: Vec<proto::Write>, run_ms: u64) -> Bytes {
     let database = "main".to_owned();
+    let timeout_ms = 30_000;
     codec::encode(&proto::ExecuteRequest {
         writes,
         database,
-        timeout_ms: RUN_MS,
-        run_ms,
+        timeout_ms,
+        run_ms: timeout_ms,
         read_lease: 0,
     })
 }
