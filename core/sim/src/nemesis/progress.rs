@@ -84,7 +84,8 @@ pub fn lose_grant(leader: usize, sick: usize) {
             while kernel::now() < granted + IDLE_TIME {
                 let began = kernel::now();
                 commit(sound, THINK_TIME);
-                let waited = kernel::now() - began - THINK_TIME;
+                // The clock of `sound` may run fast.
+                let waited = (kernel::now() - began).saturating_sub(THINK_TIME);
                 require!(
                     waited <= MAX_LATER_WAIT,
                     "{} waited again, for {waited:.3?}",
