@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 import quorumlite
-from conftest import HANG, until
+from conftest import HANG, check, until
 from quorumlite import aio
 
 ENDLESS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
@@ -109,3 +109,23 @@ def test_a_task_whose_calls_never_wait_lets_others_run(sql: str) -> None:
 def test_only_a_function_is_retried(node: quorumlite.Node) -> None:
     with pytest.raises(TypeError, match="retries"):
         node.transaction(retries=3)  # type: ignore[call-arg]
+
+
+def test_a_thread_with_the_stack_that_musl_gives_it_can_run_sql(run_python):
+    script = """
+        import quorumlite, threading
+
+        def work():
+            node.execute("INSERT INTO t VALUES (1)")
+            with node.transaction() as tx:
+                tx.execute("INSERT INTO t VALUES (2)")
+            print(node.query_value("SELECT sum(v) FROM t"))
+
+        with quorumlite.open("data") as node:
+            node.execute("CREATE TABLE t(v)")
+            threading.stack_size(128 * 1024)
+            thread = threading.Thread(target=work)
+            thread.start()
+            thread.join()
+    """
+    assert check(run_python(script)).split() == ["3"]

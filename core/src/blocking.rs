@@ -19,7 +19,6 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use quorumlite_base::env::caller::block_on;
 use quorumlite_base::env::runtime::{Runtime, runtime};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
@@ -31,6 +30,7 @@ use crate::api::node::Node;
 use crate::api::session::SessionOptions;
 use crate::api::sql_handle::{Executed, SqlHandle};
 use crate::connection::TransactionOptions;
+use crate::host::block_on;
 use crate::options::{ReadOptions, WriteOptions};
 
 /// A [`Database`], a [`Transaction`](crate::Transaction) or a [`Session`](crate::Session) whose calls

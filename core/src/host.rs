@@ -1,8 +1,7 @@
 //! The tokio [`runtime`] that the language bindings run on. `docs/concepts/embedding.md` describes
 //! how a node affects the threads, signals and files of its host process.
 
-#[doc(hidden)]
-pub use quorumlite_base::env::caller::{ShouldStop, block_on};
+use quorumlite_base::env::caller::{self, ShouldStop};
 pub use quorumlite_base::env::runtime::{Runtime, runtime};
 #[cfg(unix)]
 #[doc(hidden)]
@@ -22,6 +21,12 @@ pub use quorumlite_base::{
 };
 #[doc(hidden)]
 pub use quorumlite_cluster::{canonical as create_data_directory, file_stamp};
+
+/// See [`caller::block_on`]. A thread with a small stack, as musl gives it, uses a spare one.
+#[doc(hidden)]
+pub fn block_on<T>(call: impl Future<Output = T>, should_stop: Option<ShouldStop>) -> Option<T> {
+    quorumlite_sqlite::with_stack(|| caller::block_on(call, should_stop))
+}
 
 /// The ID of the cluster that the data directory `dir` has created, or has begun to join. It is
 /// `None` too if `dir` cannot be read, which opening it reports.
