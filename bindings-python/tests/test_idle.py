@@ -7,8 +7,10 @@ from conftest import RunPython, check
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
-# The async runtime, and the threads for the log, apply, writes and warnings. Linux cuts the names.
-REQUIRED = {"quorumlite", "quorumlite-log", "quorumlite-appl", "quorumlite-writ", "quorumlite-logs"}
+# The async runtime, and the threads for the log, apply and warnings. Linux cuts the names.
+REQUIRED = {"quorumlite", "quorumlite-log", "quorumlite-appl", "quorumlite-logs"}
+# It starts only if a write is slow or has to wait.
+WRITER = {"quorumlite-writ"}
 
 
 @pytest.mark.parametrize(
@@ -36,4 +38,4 @@ def test_only_enabled_features_start_threads(
                     with contextlib.suppress(OSError):  # The thread has ended.
                         print((task / "comm").read_text(), end="")
     """
-    assert set(check(run_python(script)).splitlines()) == REQUIRED | optional
+    assert set(check(run_python(script)).splitlines()) - WRITER == REQUIRED | optional
