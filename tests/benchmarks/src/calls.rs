@@ -39,7 +39,9 @@ pub fn run(words: impl Iterator<Item = String>) -> Result<()> {
     std::fs::create_dir_all(&parent)?;
     let dir = tempfile::tempdir_in(parent)?;
     let mut sqlite = rusqlite::Connection::open(dir.path().join("plain.db"))?;
-    sqlite.execute_batch(&format!("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {CREATE}"))?;
+    sqlite.execute_batch(&format!(
+        "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {CREATE}"
+    ))?;
     let blocking = Connection::open(Config::new(dir.path().join("blocking")))?;
     blocking.execute(CREATE, ())?;
     let runtime = tokio::runtime::Runtime::new()?;

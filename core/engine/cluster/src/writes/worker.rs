@@ -263,7 +263,8 @@ impl<'a> Worker<'a> {
             return Ok(kept);
         }
         let mount = pool.mount();
-        let left = self.caller.map(|caller| caller.waits_until.saturating_duration_since(env::now()));
+        let left =
+            self.caller.map(|caller| caller.waits_until.saturating_duration_since(env::now()));
         let timeout = left.map_or(self.databases.timeout, |left| left.min(self.databases.timeout));
         let options =
             Options { timeout, consistency: Consistency::None, ..mount.default_options() };

@@ -96,7 +96,8 @@ mod tests {
 
     #[test]
     fn only_statements_without_loops_are_short() {
-        let mut connection = Connection::open_plain(":memory:".as_ref(), Default::default()).unwrap();
+        let mut connection =
+            Connection::open_plain(":memory:".as_ref(), Default::default()).unwrap();
         connection.trusted(|this| this.sqlite.execute_batch(SCHEMA)).unwrap();
         for (sql, length) in [
             ("INSERT INTO item(name, size) VALUES (?, ?)", Short),
