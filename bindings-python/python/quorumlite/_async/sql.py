@@ -1,7 +1,7 @@
 """``AsyncSqlHandle``: how a database, a transaction and a session run SQL."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, TypeAlias
 
 from .._handle import Handle
 from .._quorumlite import Rows, execute, execute_batch, execute_many, query, query_stream
@@ -11,7 +11,7 @@ from .._types import Params, Statement
 from .streams import AsyncRowStream
 
 # Only a database has them. The others got theirs when they began.
-type _Options = Mapping[str, object] | None
+_Options: TypeAlias = Mapping[str, object] | None
 
 
 class AsyncSqlHandle[Native](Handle[Native]):

@@ -2,7 +2,7 @@
 """``SqlHandle``: how a database, a transaction and a session run SQL."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, TypeAlias
 
 from .._handle import Handle
 from .._quorumlite import Rows, execute, execute_batch, execute_many, query, query_stream
@@ -10,7 +10,7 @@ from .._tracing import Tracer, listed
 from .._types import Params, Statement
 from .streams import RowStream
 
-type _Options = Mapping[str, object] | None
+_Options: TypeAlias = Mapping[str, object] | None
 
 
 class SqlHandle[Native](Handle[Native]):
