@@ -148,7 +148,9 @@ def test_an_absent_learner_is_seldom_dialled_and_catches_up(start: Start, megaby
             server.settimeout(left)
             server.accept()[0].close()
             dials += 1
-    assert dials <= 3
+    # The leader also claims the address every 0.2 s, so that no new cluster takes it.
+    claims = 5 / 0.2 + 1
+    assert dials <= claims + 3
     learner, returned = start("b", role="learner"), time.monotonic()
     until(lambda: count(learner) == count(leader))
     assert time.monotonic() - returned < 3
