@@ -35,7 +35,8 @@ impl<'e> FlatArray<'e> {
             return FlatArray { env, elements }.finish();
         };
         let collect = collect.borrow_back(env)?.raw();
-        let (count, first) = (elements.len(), elements.as_ptr());
+        let count = elements.len();
+        let first = elements.as_ptr();
         let mut array = ptr::null_mut();
         // SAFETY: all are live values of this environment, and `first` points to `count` of them.
         // An arrow function ignores its receiver.

@@ -49,7 +49,8 @@ impl NativeSession {
         values: Vec<Parameter>,
         cancel: Cancel<'_>,
     ) -> Call<ts::NativeUnlimited> {
-        let (session, bigint) = (self.session.clone(), self.bigint);
+        let session = self.session.clone();
+        let bigint = self.bigint;
         let statement = statement(sql, names, values);
         Call::abandoned(cancel, async move {
             let (result, rest) = session.execute_streaming(statement.sql, statement.params).await?;

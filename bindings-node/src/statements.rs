@@ -55,7 +55,8 @@ impl NativeStatements {
         options: Option<ReadOptions>,
         cancel: Cancel<'_>,
     ) -> Call<ts::NativeRows> {
-        let (handle, bigint) = (self.handle.clone(), self.bigint);
+        let handle = self.handle.clone();
+        let bigint = self.bigint;
         let statement = statement(sql, names, values);
         Call::abandoned(cancel, async move {
             Ok(rows(handle.query(statement, or_default(options)?).await?, bigint))
@@ -83,7 +84,8 @@ impl NativeStatements {
         options: Option<ReadOptions>,
         cancel: Cancel<'_>,
     ) -> Call<NativeStream> {
-        let (handle, bigint) = (self.handle.clone(), self.bigint);
+        let handle = self.handle.clone();
+        let bigint = self.bigint;
         Call::abandoned(cancel, async move {
             Ok(NativeStream::new(handle.query_stream(sql.0, or_default(options)?).await?, bigint))
         })
@@ -98,7 +100,8 @@ impl NativeStatements {
         options: Option<WriteOptions>,
         cancel: Cancel<'_>,
     ) -> Call<ts::NativeResult> {
-        let (handle, bigint) = (self.handle.clone(), self.bigint);
+        let handle = self.handle.clone();
+        let bigint = self.bigint;
         let statement = statement(sql, names, values);
         self.write(cancel, async move {
             Ok(executed(handle.execute(statement, or_default(options)?).await?, bigint))
@@ -112,7 +115,8 @@ impl NativeStatements {
         options: Option<WriteOptions>,
         cancel: Cancel<'_>,
     ) -> Call<Vec<ts::NativeResult>> {
-        let (handle, bigint) = (self.handle.clone(), self.bigint);
+        let handle = self.handle.clone();
+        let bigint = self.bigint;
         self.write(cancel, async move {
             let results = handle.execute_batch(statements(batch), or_default(options)?).await?;
             Ok(Vec::from_iter(results.into_iter().map(|result| executed(result, bigint))))
@@ -128,7 +132,8 @@ impl NativeStatements {
         options: Option<WriteOptions>,
         cancel: Cancel<'_>,
     ) -> Call<ts::NativeResult> {
-        let (handle, bigint) = (self.handle.clone(), self.bigint);
+        let handle = self.handle.clone();
+        let bigint = self.bigint;
         self.write(cancel, async move {
             let result = handle.execute_many(sql, parameter_rows(rows), or_default(options)?);
             Ok(executed(result.await?, bigint))

@@ -39,7 +39,7 @@ pub enum ProblemSeverity {
     Note,
     /// The node works, but needs attention.
     Warning,
-    /// The node can take requests, but something has failed that does not mend itself.
+    /// The node can take requests, but it has a fault that needs an operator.
     Error,
     /// The node should get no requests.
     Critical,
