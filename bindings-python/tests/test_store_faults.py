@@ -227,19 +227,19 @@ def test_routine_checks_list_only_the_log_after_the_last_full_backup(
     backups = Backups(bucket.url, options=bucket.options, continuous=0.01)
     with quorumlite.open(tmp_path, backups=backups) as node:
         backed_up(node)
-        # Three pages of a listing, all before the full backup.
-        key = f"app/{node.status().cluster_id}/log-{0:012}-%d.qlb"
-        name = bucket.url.split("/")[2]
-        server.ask(f"len([s3.put_object({name!r}, {key!r} % i, b'') for i in range(2001)])")
-
-        def checks() -> int:
-            return sum("start-after=" in request.path for request in bucket.requests)
-
-        for _ in range(2):
-            bucket.requests.clear()
-            until(lambda: checks() >= 2)
+        cluster = node.status().cluster_id
+    # Three pages of a listing, all before the full backup. Pruning rightly lists them, but it
+    # follows only a new full backup, which the reopened node does not need.
+    name = bucket.url.split("/")[2]
+    key = f"app/{cluster}/log-{0:012}-%d.qlb"
+    server.ask(f"len([s3.put_object({name!r}, {key!r} % i, b'') for i in range(2001)])")
+    bucket.requests.clear()
+    with quorumlite.open(tmp_path, backups=backups) as node:
+        # The new leader lists once, and each check begins after the one before has ended.
+        until(lambda: sum("start-after=" in request.path for request in bucket.requests) >= 4)
         assert not any("continuation-token" in request.path for request in bucket.requests)
         assert problem(node.status(), "BACKUPS_FAILING") is None
+    assert server.ask(f"all(s3.get_object({name!r}, {key!r} % i) for i in range(2001))")
 
 
 def test_uploads_continue_while_old_backups_are_deleted(bucket: Bucket) -> None:
