@@ -71,18 +71,22 @@ impl<'py> Call<'py> {
         self.guard.process().runtime().map(drop).map_err(|f| f.into_py(self.py))
     }
 
-    /// Runs `work` without the GIL: to its end if the caller blocks, and otherwise until it waits.
-    pub(crate) fn run<T>(
+    /// Runs the future of `make` without the GIL: to its end if the caller blocks, and otherwise
+    /// until it waits.
+    pub(crate) fn run<T, F>(
         self,
         if_abandoned: IfAbandoned,
-        work: impl Future<Output = quorumlite::Result<T>> + Send + 'static,
+        make: impl FnOnce() -> F,
     ) -> PyResult<Answer<T>>
     where
+        F: Future<Output = quorumlite::Result<T>> + Send + 'static,
         T: for<'any> IntoPyObject<'any> + Send + 'static,
     {
         let Call { py, guard, subject, blocking } = self;
         let process = guard.process();
-        let work: Work<T> = Box::pin(work);
+        // The future is made in place. Moving it would copy all the room for its later states.
+        let work: Pin<Box<F>> = Box::into_pin(Box::write(Box::new_uninit(), make()));
+        let work: Work<T> = work;
         let answer = guard.without_gil(py, move || {
             if blocking {
                 block(process, subject, if_abandoned, work).map(Answer::Ready)
@@ -99,7 +103,7 @@ impl<'py> Call<'py> {
         self,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> PyResult<Answer<Done>> {
-        let work = async move {
+        let work = || async move {
             work.await;
             Ok(Done)
         };

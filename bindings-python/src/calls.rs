@@ -7,8 +7,8 @@
 //! - Anything that may run Python code is a `CallGuard`, and exit waits for all of them. Later
 //!   calls are refused, and creating that error (`errors.rs`) runs no Python code.
 //! - A thread that exit could not wait for parks forever instead of returning.
-//! - Conversions may happen at any time, so they disable the garbage collector (`gc.rs`),
-//!   which would run Python finalizers.
+//! - Conversions need no guard: an allocation only schedules a garbage collection, whose finalizers
+//!   then run in Python code.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};

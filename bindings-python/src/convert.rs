@@ -12,6 +12,7 @@ use pyo3::types::{
     PyBool, PyByteArray, PyBytes, PyDict, PyFloat, PyInt, PyList, PyMemoryView, PyString, PyTuple,
     PyType,
 };
+use pyo3::{BoundObject, PyTypeInfo};
 use quorumlite::{Params, Statement, Value};
 
 /// The longest accepted number of seconds: a day, as in the core.
@@ -74,7 +75,32 @@ fn memory(v: Any<'_, '_>) -> PyResult<Vec<u8>> {
     Ok(bytes.cast::<PyBytes>()?.as_bytes().to_vec())
 }
 
+fn integer(v: Any<'_, '_>, location: Location<'_>) -> PyResult<Value> {
+    v.extract::<i64>().map(Value::Integer).map_err(|_| {
+        PyOverflowError::new_err(format!(
+            "{location}: the integer does not fit in 64 bits (-2**63 to 2**63 - 1); pass \
+             str(value) to store it as text, or float(value) to store it rounded"
+        ))
+    })
+}
+
+/// With the stable ABI, each cast that fails costs several calls into the interpreter. So the usual
+/// types are recognized by their addresses.
 fn value(v: Any<'_, '_>, location: Location<'_>) -> PyResult<Value> {
+    let py = v.py();
+    let class = v.get_type_ptr();
+    if class == PyInt::type_object_raw(py) {
+        integer(v, location)
+    } else if class == PyString::type_object_raw(py) {
+        text(v.cast_exact()?, location).map(Value::Text)
+    } else if class == PyFloat::type_object_raw(py) {
+        Ok(Value::Real(v.cast_exact::<PyFloat>()?.value()))
+    } else {
+        other_value(v, location)
+    }
+}
+
+fn other_value(v: Any<'_, '_>, location: Location<'_>) -> PyResult<Value> {
     if v.is_none() {
         return Ok(Value::Null);
     }
@@ -82,13 +108,8 @@ fn value(v: Any<'_, '_>, location: Location<'_>) -> PyResult<Value> {
         return Ok(Value::Text(text(s, location)?));
     }
     // A bool is an int.
-    if let Ok(i) = v.cast::<PyInt>() {
-        return i.extract::<i64>().map(Value::Integer).map_err(|_| {
-            PyOverflowError::new_err(format!(
-                "{location}: the integer does not fit in 64 bits (-2**63 to 2**63 - 1); pass \
-                 str(value) to store it as text, or float(value) to store it rounded"
-            ))
-        });
+    if v.is_instance_of::<PyInt>() {
+        return integer(v, location);
     }
     if let Ok(f) = v.cast::<PyFloat>() {
         return Ok(Value::Real(f.value()));
@@ -110,21 +131,16 @@ fn value(v: Any<'_, '_>, location: Location<'_>) -> PyResult<Value> {
 
 /// Parameters: a sequence binds by position, a mapping by name, `None` is none.
 fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Params> {
-    if p.is_none() {
-        return Ok(Params::default());
-    }
-    let positional = |items: &mut dyn Iterator<Item = PyResult<Bound<'_, PyAny>>>, n: usize| {
-        let mut values = Vec::with_capacity(n);
-        for (i, item) in items.enumerate() {
-            values.push(value(&item?, Location { statement, parameter: Parameter::Position(i) })?);
-        }
-        Ok(Params::Positional(values))
-    };
     if let Ok(t) = p.cast::<PyTuple>() {
-        return positional(&mut t.iter().map(Ok), t.len());
+        let items = t.iter_borrowed();
+        let count = items.len();
+        return positional(items.map(Ok), count, statement).map(Params::Positional);
     }
     if let Ok(l) = p.cast::<PyList>() {
-        return positional(&mut l.iter().map(Ok), l.len());
+        return positional(l.iter().map(Ok), l.len(), statement).map(Params::Positional);
+    }
+    if p.is_none() {
+        return Ok(Params::default());
     }
     if let Ok(d) = p.cast::<PyDict>() {
         // A copy of the items: converting a value may run code that changes the dictionary.
@@ -142,7 +158,7 @@ fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Params> {
             return named(&PyList::new(p.py(), items)?, statement);
         }
         if p.is_instance(SEQUENCE.import(p.py(), "collections.abc", "Sequence")?)? {
-            return positional(&mut p.try_iter()?, 0);
+            return positional(p.try_iter()?, 0, statement).map(Params::Positional);
         }
     }
     let location = statement.map_or(String::new(), |i| format!("statement {}, ", i + 1));
@@ -173,8 +189,20 @@ pub(crate) fn parameter_rows(rows: Any<'_, '_>) -> PyResult<Vec<Params>> {
 
 /// The values of a row.
 pub(crate) fn values(row: &Bound<'_, PyTuple>) -> PyResult<Vec<Value>> {
-    let at = |i| Location { statement: None, parameter: Parameter::Position(i) };
-    row.iter().enumerate().map(|(i, v)| value(&v, at(i))).collect()
+    positional(row.iter_borrowed().map(Ok), row.len(), None)
+}
+
+fn positional<'py>(
+    items: impl Iterator<Item = PyResult<impl BoundObject<'py, PyAny>>>,
+    capacity: usize,
+    statement: Option<usize>,
+) -> PyResult<Vec<Value>> {
+    let mut values = Vec::with_capacity(capacity);
+    for (i, item) in items.enumerate() {
+        let location = Location { statement, parameter: Parameter::Position(i) };
+        values.push(value(&item?.as_borrowed(), location)?);
+    }
+    Ok(values)
 }
 
 fn named(items: &Bound<'_, PyList>, statement: Option<usize>) -> PyResult<Params> {

@@ -8,7 +8,6 @@ use pyo3::types::PyDict;
 use quorumlite::driver::{self, UrlValue};
 
 use crate::errors::to_py;
-use crate::gc::converting;
 use crate::node::NativeNode;
 use crate::operation::Operation;
 use crate::options::parsed;
@@ -60,17 +59,15 @@ pub(crate) fn close_lingering(py: Python<'_>) -> PyResult<Operation> {
 #[pyfunction]
 pub(crate) fn parse_url<'py>(py: Python<'py>, url: &str) -> PyResult<Bound<'py, PyDict>> {
     let (dir, options) = driver::parse_url(url).map_err(|e| to_py(py, e))?;
-    converting(py, || {
-        let arguments = PyDict::new(py);
-        for (name, value) in options {
-            match value {
-                UrlValue::Text(v) => arguments.set_item(name, v),
-                UrlValue::Bool(v) => arguments.set_item(name, v),
-                UrlValue::Integer(v) => arguments.set_item(name, v),
-                UrlValue::Seconds(v) => arguments.set_item(name, v),
-                UrlValue::List(v) => arguments.set_item(name, v),
-            }?;
-        }
-        arguments.set_item("dir", dir).map(|()| arguments)
-    })
+    let arguments = PyDict::new(py);
+    for (name, value) in options {
+        match value {
+            UrlValue::Text(v) => arguments.set_item(name, v),
+            UrlValue::Bool(v) => arguments.set_item(name, v),
+            UrlValue::Integer(v) => arguments.set_item(name, v),
+            UrlValue::Seconds(v) => arguments.set_item(name, v),
+            UrlValue::List(v) => arguments.set_item(name, v),
+        }?;
+    }
+    arguments.set_item("dir", dir).map(|()| arguments)
 }

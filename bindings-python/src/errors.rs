@@ -7,7 +7,6 @@ use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use crate::gc::without_collector;
 use crate::lock::lock;
 
 /// Why an operation gave no result.
@@ -116,5 +115,5 @@ fn make(
         exception.setattr("sqlite_code", core.and_then(|e| e.sqlite_code()))?;
         Ok(exception)
     };
-    without_collector(py, || new().map_or_else(|e| e, PyErr::from_value))
+    new().map_or_else(|e| e, PyErr::from_value)
 }

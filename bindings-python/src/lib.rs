@@ -19,7 +19,6 @@ mod driver;
 mod errors;
 mod exit;
 mod feed;
-mod gc;
 mod generated;
 mod handle;
 mod inbox;

@@ -14,7 +14,6 @@ use quorumlite::{ExecuteResult, Value};
 
 use crate::arrow;
 use crate::convert;
-use crate::gc::converting;
 use crate::process::{CallGuard, Process};
 
 /// Above this many columns a name is looked up in a map instead of one by one.
@@ -58,7 +57,7 @@ impl Columns {
         if let Some(t) = self.tuple.get() {
             return Ok(t.clone_ref(py));
         }
-        let t = converting(py, || PyTuple::new(py, self.names.iter()))?.unbind();
+        let t = PyTuple::new(py, self.names.iter())?.unbind();
         // Another thread may have been first: equal tuples, either will do.
         let _ = self.tuple.set(t.clone_ref(py));
         Ok(t)
@@ -77,7 +76,7 @@ pub(crate) fn value_to_py<'py>(py: Python<'py>, v: &Value) -> Bound<'py, PyAny> 
 
 /// The values of a row.
 pub(crate) fn tuple_of<'py>(py: Python<'py>, values: &[Value]) -> PyResult<Bound<'py, PyTuple>> {
-    converting(py, || PyTuple::new(py, values.iter().map(|v| value_to_py(py, v))))
+    PyTuple::new(py, values.iter().map(|v| value_to_py(py, v)))
 }
 
 /// A Python index (an `int` or what has `__index__`) as a position, counting negative ones from
@@ -145,7 +144,7 @@ fn row<'py>(
 ) -> PyResult<Option<Bound<'py, Row>>> {
     let Some(values) = rows.values().get(i) else { return Ok(None) };
     let values = tuple_of(py, values)?.unbind();
-    let row = converting(py, || Bound::new(py, Row { values, columns: columns.clone() }))?;
+    let row = Bound::new(py, Row { values, columns: columns.clone() })?;
     for object in [row.as_ptr(), row.get().values.as_ptr()] {
         // SAFETY: the thread is attached and the object is alive. A tracked object has a GC header.
         unsafe {
@@ -170,7 +169,7 @@ impl Rows {
     #[getter]
     fn declared_types<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
         let types: Vec<_> = self.rows.declared_types().collect();
-        converting(py, || PyTuple::new(py, types))
+        PyTuple::new(py, types)
     }
 
     fn __len__(&self) -> usize {
@@ -182,7 +181,34 @@ impl Rows {
         py: Python<'py>,
         index: &Bound<'py, PyAny>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        converting(py, || self.item(py, index))
+        let len = self.rows.len();
+        if index.is_instance_of::<PySlice>() {
+            let at = index.cast::<PySlice>()?.indices(isize::try_from(len)?)?;
+            let list = PyList::empty(py);
+            let mut i = at.start;
+            for _ in 0..at.slicelength {
+                if let Some(row) = usize::try_from(i).ok().map(|i| self.row(py, i)).transpose()? {
+                    list.append(row)?;
+                }
+                // Past the last row the sum is not used, and may be anything.
+                i = i.wrapping_add(at.step);
+            }
+            return Ok(list.into_any());
+        }
+        let Ok(at) = position(index, len) else {
+            return Err(PyTypeError::new_err(format!(
+                "rows are indexed by int or slice, not {}; to get a column, index a row: \
+                 rows[0]['name']",
+                index.get_type().name()?
+            )));
+        };
+        match at.map(|i| self.row(py, i)).transpose()?.flatten() {
+            Some(row) => Ok(row.into_any()),
+            None => Err(PyIndexError::new_err(format!(
+                "row {} does not exist; the result has {len} row(s)",
+                index.repr()?.to_string_lossy()
+            ))),
+        }
     }
 
     fn __iter__(&self) -> RowsIterator {
@@ -200,7 +226,7 @@ impl Rows {
     fn __reversed__(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let mut rows = self.all(py)?;
         rows.reverse();
-        converting(py, || Ok(PyList::new(py, rows)?.try_iter()?.into_any().unbind()))
+        Ok(PyList::new(py, rows)?.try_iter()?.into_any().unbind())
     }
 
     /// The rows as instances of `row_type`.
@@ -297,37 +323,6 @@ impl Rows {
 }
 
 impl Rows {
-    fn item<'py>(&self, py: Python<'py>, index: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        let len = self.rows.len();
-        if let Ok(slice) = index.cast::<PySlice>() {
-            let at = slice.indices(isize::try_from(len)?)?;
-            let list = PyList::empty(py);
-            let mut i = at.start;
-            for _ in 0..at.slicelength {
-                if let Some(row) = usize::try_from(i).ok().map(|i| self.row(py, i)).transpose()? {
-                    list.append(row)?;
-                }
-                // Past the last row the sum is not used, and may be anything.
-                i = i.wrapping_add(at.step);
-            }
-            return Ok(list.into_any());
-        }
-        let Ok(at) = position(index, len) else {
-            return Err(PyTypeError::new_err(format!(
-                "rows are indexed by int or slice, not {}; to get a column, index a row: \
-                 rows[0]['name']",
-                index.get_type().name()?
-            )));
-        };
-        match at.map(|i| self.row(py, i)).transpose()?.flatten() {
-            Some(row) => Ok(row.into_any()),
-            None => Err(PyIndexError::new_err(format!(
-                "row {} does not exist; the result has {len} row(s)",
-                index.repr()?.to_string_lossy()
-            ))),
-        }
-    }
-
     fn find(&self, py: Python<'_>, item: &Bound<'_, PyAny>) -> PyResult<Option<usize>> {
         let _call = comparing(py)?;
         for i in 0..self.rows.len() {
@@ -415,19 +410,44 @@ impl Row {
         py: Python<'py>,
         index: &Bound<'py, PyAny>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        converting(py, || self.item(py, index))
+        let values = self.values.bind(py);
+        if index.is_instance_of::<PyString>() {
+            let name = index.cast::<PyString>()?.to_string_lossy();
+            return match self.columns.position(&name) {
+                Some(i) => values.get_item(i),
+                None => Err(PyKeyError::new_err(format!(
+                    "no column '{name}'; the columns are: {}",
+                    self.columns.names.join(", ")
+                ))),
+            };
+        }
+        if index.is_instance_of::<PySlice>() {
+            return values.as_any().get_item(index);
+        }
+        let Ok(at) = position(index, values.len()) else {
+            return Err(PyTypeError::new_err(format!(
+                "a row is indexed by int, str or slice, not {}",
+                index.get_type().name()?
+            )));
+        };
+        match at {
+            Some(i) => values.get_item(i),
+            None => Err(PyIndexError::new_err(format!(
+                "column {} does not exist; the row has {} column(s)",
+                index.repr()?.to_string_lossy(),
+                values.len()
+            ))),
+        }
     }
 
     fn __iter__<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        converting(py, || Ok(self.values.bind(py).as_any().try_iter()?.into_any()))
+        Ok(self.values.bind(py).as_any().try_iter()?.into_any())
     }
 
     fn __reversed__<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        converting(py, || {
-            let list = self.values.bind(py).to_list();
-            list.reverse()?;
-            Ok(list.try_iter()?.into_any())
-        })
+        let list = self.values.bind(py).to_list();
+        list.reverse()?;
+        Ok(list.try_iter()?.into_any())
     }
 
     fn __contains__(&self, py: Python<'_>, value: &Bound<'_, PyAny>) -> PyResult<bool> {
@@ -493,39 +513,6 @@ impl Row {
             parts.push(format!("{name}={}", v.repr()?.to_string_lossy()));
         }
         Ok(format!("Row({})", parts.join(", ")))
-    }
-}
-
-impl Row {
-    fn item<'py>(&self, py: Python<'py>, index: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        let values = self.values.bind(py);
-        if let Ok(name) = index.cast::<PyString>() {
-            let name = name.to_string_lossy();
-            return match self.columns.position(&name) {
-                Some(i) => values.get_item(i),
-                None => Err(PyKeyError::new_err(format!(
-                    "no column '{name}'; the columns are: {}",
-                    self.columns.names.join(", ")
-                ))),
-            };
-        }
-        if index.is_instance_of::<PySlice>() {
-            return values.as_any().get_item(index);
-        }
-        let Ok(at) = position(index, values.len()) else {
-            return Err(PyTypeError::new_err(format!(
-                "a row is indexed by int, str or slice, not {}",
-                index.get_type().name()?
-            )));
-        };
-        match at {
-            Some(i) => values.get_item(i),
-            None => Err(PyIndexError::new_err(format!(
-                "column {} does not exist; the row has {} column(s)",
-                index.repr()?.to_string_lossy(),
-                values.len()
-            ))),
-        }
     }
 }
 
@@ -622,10 +609,8 @@ fn reduced<'py>(
     make: &str,
     arguments: impl IntoPyObject<'py, Target = PyTuple>,
 ) -> PyResult<Bound<'py, PyTuple>> {
-    converting(py, || {
-        let make = py.import("quorumlite._quorumlite")?.getattr(make)?;
-        (make, arguments).into_pyobject(py)
-    })
+    let make = py.import("quorumlite._quorumlite")?.getattr(make)?;
+    (make, arguments).into_pyobject(py)
 }
 
 fn wrong_width() -> PyErr {

@@ -43,7 +43,10 @@ impl NativeSession {
     ) -> PyResult<Answer<Described>> {
         let (call, own) = self.0.call(py, blocking)?;
         let sql = convert::statement(sql, py.None().bind(py))?.sql;
-        call.run(IfAbandoned::Stop, async move { session(&own).describe(sql).await.map(described) })
+        call.run(
+            IfAbandoned::Stop,
+            || async move { session(&own).describe(sql).await.map(described) },
+        )
     }
 
     fn close(&self, py: Python<'_>, blocking: bool) -> PyResult<Answer<Done>> {

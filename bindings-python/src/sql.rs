@@ -51,7 +51,7 @@ pub(crate) fn query(
     let options: ReadOptions = parse(options, generated::read_options)?;
     call.run(
         IfAbandoned::Stop,
-        async move { handle.query(statement, options).await.map(Rows::new) },
+        || async move { handle.query(statement, options).await.map(Rows::new) },
     )
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn query_stream(
     let statement = convert::statement(sql, params)?;
     let options: ReadOptions = parse(options, generated::read_options)?;
     let subject = call.subject();
-    call.run(IfAbandoned::Stop, async move {
+    call.run(IfAbandoned::Stop, || async move {
         handle.query_stream(statement, options).await.map(|rows| NativeStream::new(rows, subject))
     })
 }
@@ -85,7 +85,7 @@ pub(crate) fn execute(
     let options: WriteOptions = parse(options, generated::write_options)?;
     call.run(
         if_abandoned,
-        async move { handle.execute(statement, options).await.map(Written::from) },
+        || async move { handle.execute(statement, options).await.map(Written::from) },
     )
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn execute_batch(
     let (call, handle, if_abandoned) = begin_write(handle, blocking)?;
     let statements = convert::statements(statements)?;
     let options: WriteOptions = parse(options, generated::write_options)?;
-    call.run(if_abandoned, async move {
+    call.run(if_abandoned, || async move {
         let results = handle.execute_batch(statements, options).await?;
         Ok(Vec::from_iter(results.into_iter().map(Written::from)))
     })
@@ -117,7 +117,7 @@ pub(crate) fn execute_many(
     let sql = convert::required_text("sql", sql)?;
     let rows = convert::parameter_rows(rows)?;
     let options: WriteOptions = parse(options, generated::write_options)?;
-    call.run(if_abandoned, async move {
+    call.run(if_abandoned, || async move {
         handle.execute_many(sql, rows, options).await.map(Written::from)
     })
 }

@@ -7,7 +7,6 @@ use pyo3::types::{PyDict, PyTuple};
 use quorumlite::{EventStream, RowStream};
 
 use crate::answer::{Answer, IfAbandoned};
-use crate::gc::converting;
 use crate::generated::Event;
 use crate::local::ProcessLocal;
 use crate::operation::Operation;
@@ -35,7 +34,7 @@ impl NativeStream {
     #[getter]
     fn columns<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
         let rows = self.0.get().map_err(|f| f.into_py(py))?;
-        converting(py, || PyTuple::new(py, rows.columns().iter()))
+        PyTuple::new(py, rows.columns().iter())
     }
 
     /// At most `most` rows, or None at the end.
@@ -47,7 +46,7 @@ impl NativeStream {
     ) -> PyResult<Answer<Option<Rows>>> {
         let (call, rows) = self.0.call(py, self.1, blocking)?;
         let abandoned = rows.clone();
-        let work = async move { Ok(rows.next_rows(most).await?.map(Rows::new)) };
+        let work = || async move { Ok(rows.next_rows(most).await?.map(Rows::new)) };
         Ok(match call.run(IfAbandoned::Continue, work)? {
             // Cancellation closes the stream, because the rows in flight are lost.
             Answer::Later(rest) => Answer::Later(rest.ending_with(move || abandoned.close())),
@@ -82,9 +81,7 @@ impl NativeEvents {
         match self.0.get().map_err(|f| f.into_py(py))?.try_next() {
             Poll::Pending => Ok((false, None)),
             Poll::Ready(None) => Ok((true, None)),
-            Poll::Ready(Some(event)) => {
-                converting(py, || Ok((true, Some(Event::from(event).into_pyobject(py)?))))
-            }
+            Poll::Ready(Some(event)) => Ok((true, Some(Event::from(event).into_pyobject(py)?))),
         }
     }
 

@@ -54,7 +54,7 @@ impl NativeTransaction {
     /// The result is the number for `end_savepoint`.
     fn begin_savepoint(&self, py: Python<'_>, blocking: bool) -> PyResult<Answer<u64>> {
         let (call, own) = self.connection.call(py, blocking)?;
-        call.run(IfAbandoned::Stop, async move { transaction(&own).begin_savepoint().await })
+        call.run(IfAbandoned::Stop, || async move { transaction(&own).begin_savepoint().await })
     }
 
     fn end_savepoint(
@@ -65,7 +65,7 @@ impl NativeTransaction {
         blocking: bool,
     ) -> PyResult<Answer<Done>> {
         let (call, own) = self.connection.call(py, blocking)?;
-        call.run(IfAbandoned::Stop, async move {
+        call.run(IfAbandoned::Stop, || async move {
             transaction(&own).end_savepoint(number, keep).await.map(|()| Done)
         })
     }
@@ -75,7 +75,7 @@ impl NativeTransaction {
         if !self.read_only {
             call.check_descriptors()?;
         }
-        call.run(IfAbandoned::Continue, async move { transaction(&own).commit().await })
+        call.run(IfAbandoned::Continue, || async move { transaction(&own).commit().await })
     }
 
     fn rollback(&self, py: Python<'_>, blocking: bool) -> PyResult<Answer<Done>> {
