@@ -43,12 +43,12 @@ class ToSync(ast.NodeTransformer):
     def visit_Call(self, node: ast.Call) -> ast.AST:
         """Unwrap a value, or make a native call block.
 
-        ``run(start, *args, **options)`` becomes ``start(*args).wait()``, and ``call`` with the same
-        arguments becomes ``start(*args, True)``.
+        ``run(start, *args, **options)`` becomes ``start(*args).wait()``, and ``call`` or
+        ``call_sql`` with the same arguments becomes ``start(*args, True)``.
         """
         self.generic_visit(node)
         name = ast.unparse(node.func)
-        if name == "call":
+        if name in ("call", "call_sql"):
             return ast.Call(node.args[0], [*node.args[1:], ast.Constant(True)], [])
         if name == "run":
             operation = ast.Call(node.args[0], node.args[1:], [])

@@ -33,3 +33,16 @@ def test_the_hook_runs_in_the_context_of_each_task(tmp_path: Path) -> None:
 
     asyncio.run(main())
     assert seen == {"SELECT 0": 0, "SELECT 1": 1, "SELECT 2": 2}
+
+
+def test_a_hook_sees_the_statements_of_a_transaction_that_is_already_open(
+    node: quorumlite.Node,
+) -> None:
+    seen: list[str] = []
+    with node.transaction() as tx:
+        tx.execute("INSERT INTO t VALUES (1, 'a')")
+        node.on_statement(lambda event: seen.append(event.sql))
+        tx.execute("DELETE FROM t")
+        assert tx.query("SELECT v FROM t") == []
+        assert node.query("SELECT 1") == [(1,)]
+    assert seen == ["DELETE FROM t", "SELECT v FROM t", "SELECT 1", "COMMIT"]

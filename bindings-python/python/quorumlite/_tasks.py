@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias, TypeVar, cast
 
 from ._errors import InterfaceError
 from ._quorumlite import Operation
@@ -88,7 +88,20 @@ async def call[T](
     answer = start(*arguments, False)
     if not isinstance(answer, Operation):
         return answer
-    result: T = await (_yield_then_return(answer) if answer.done else _deliver(answer, loop))
+    result: T = await _finish(answer, loop)
+    return result
+
+
+async def call_sql[T](
+    start: Callable[..., T], handle: object, sql: str, params: object, options: object
+) -> T:
+    """As ``call``, whose variable arguments and further frames would slow a short statement."""
+    if ("trio" in sys.modules and _in_trio()) or (loop := asyncio._get_running_loop()) is None:
+        return await call(start, handle, sql, params, options)
+    answer = start(handle, sql, params, options, False)
+    if type(answer) is not Operation:
+        return answer
+    result: T = await _finish(cast("Operation[T]", answer), loop)
     return result
 
 
@@ -111,9 +124,7 @@ def run[T](
         return _trio.run(start, arguments, even_if_cancelled or shielded, shielded)
     loop = _running_loop()
     operation = start(*arguments)
-    if quick and operation.done:
-        return _yield_then_return(operation)
-    return _deliver(operation, loop)
+    return _finish(operation, loop) if quick else _deliver(operation, loop)
 
 
 def _running_loop() -> asyncio.AbstractEventLoop:
@@ -126,6 +137,10 @@ def _running_loop() -> asyncio.AbstractEventLoop:
             kind="Interface",
             code="NO_EVENT_LOOP",
         ) from None
+
+
+def _finish[T](operation: Operation[T], loop: asyncio.AbstractEventLoop) -> Awaitable[T]:
+    return _yield_then_return(operation) if operation.done else _deliver(operation, loop)
 
 
 def _deliver[T](operation: Operation[T], loop: asyncio.AbstractEventLoop) -> asyncio.Future[T]:

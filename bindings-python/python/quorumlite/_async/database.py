@@ -12,10 +12,10 @@ from .._enclosing import check_write
 from .._errors import ConflictError
 from .._generated import BackupProgress, BackupSummary, ScriptSummary
 from .._migrations import MigrationReport, Migrations, native_migrations
-from .._quorumlite import NativeNode, Result, Row, Rows
+from .._quorumlite import NativeNode, Result, Row, Rows, query
 from .._request import WatchRequest
 from .._results import first_row, first_value
-from .._tasks import MaybeAwaitable, run
+from .._tasks import MaybeAwaitable, call_sql, run
 from .._types import Params, Path, Statement
 from .backup import load_backup, write_backup
 from .feed import AsyncFeedMethods
@@ -223,6 +223,8 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
             >>> [dict(row) for row in rows]
             [{'id': 1, 'name': 'ann'}]
         """
+        if row_type is None and self._tracer.hook.function is None:
+            return await call_sql(query, self._native, sql, params, options)
         rows = await self._query(sql, params, options)
         return rows if row_type is None else rows.as_type(row_type)
 

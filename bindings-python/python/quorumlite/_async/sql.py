@@ -5,7 +5,7 @@ from typing import Any, TypeAlias
 
 from .._handle import Handle
 from .._quorumlite import Rows, execute, execute_batch, execute_many, query, query_stream
-from .._tasks import call
+from .._tasks import call, call_sql
 from .._tracing import Tracer, listed
 from .._types import Params, Statement
 from .streams import AsyncRowStream
@@ -18,7 +18,8 @@ class AsyncSqlHandle[Native](Handle[Native]):
     """The bodies of the SQL methods. Each subclass declares its own signatures and documentation.
 
     A statement can be so quick that an empty ``with`` block would slow it down. So ``_query`` and
-    ``_execute`` enter none unless there is a hook.
+    ``_execute`` enter none unless there is a hook, and the most frequent methods then also save
+    the frame of these two.
     """
 
     __slots__ = ("_tracer",)
@@ -30,7 +31,7 @@ class AsyncSqlHandle[Native](Handle[Native]):
 
     async def _query(self, sql: str, params: Params, options: _Options) -> Rows:
         if self._tracer.hook.function is None:
-            return await call(query, self._native, sql, params, options)
+            return await call_sql(query, self._native, sql, params, options)
         with self._tracer.trace(sql):
             return await call(query, self._native, sql, params, options)
 
@@ -43,7 +44,7 @@ class AsyncSqlHandle[Native](Handle[Native]):
         if self._tracer.hook.function is None:
             if options is not None:
                 self._check_write()
-            return await call(execute, self._native, sql, params, options)
+            return await call_sql(execute, self._native, sql, params, options)
         with self._tracer.trace(sql):
             self._check_write()
             return await call(execute, self._native, sql, params, options)

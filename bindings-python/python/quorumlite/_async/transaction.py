@@ -6,9 +6,9 @@ from typing import Any, Self, final, overload
 
 from .._enclosing import enter, leave
 from .._errors import Error
-from .._quorumlite import NativeTransaction, Row, Rows, TransactionResult
+from .._quorumlite import NativeTransaction, Row, Rows, TransactionResult, execute, query
 from .._results import first_row, first_value
-from .._tasks import call
+from .._tasks import call, call_sql
 from .._tracing import Tracer
 from .._types import Params, Statement
 from .sql import AsyncSqlHandle
@@ -62,6 +62,8 @@ class AsyncTransaction(AsyncSqlHandle[NativeTransaction]):
             ForbiddenError: The statement writes.
             BusyError: The transaction exceeded its idle or total timeout.
         """
+        if row_type is None and self._tracer.hook.function is None:
+            return await call_sql(query, self._native, sql, params, None)
         rows = await self._query(sql, params, None)
         return rows if row_type is None else rows.as_type(row_type)
 
@@ -113,7 +115,11 @@ class AsyncTransaction(AsyncSqlHandle[NativeTransaction]):
             ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
             BusyError: The write lock was not free in time, or the transaction took too long.
         """
-        result: TransactionResult = await self._execute(sql, params, None)
+        result: TransactionResult = (
+            await call_sql(execute, self._native, sql, params, None)
+            if self._tracer.hook.function is None
+            else await self._execute(sql, params, None)
+        )
         return result
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:

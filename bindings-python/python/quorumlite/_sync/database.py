@@ -13,7 +13,7 @@ from .._enclosing import check_write
 from .._errors import ConflictError
 from .._generated import BackupProgress, BackupSummary, ScriptSummary
 from .._migrations import MigrationReport, Migrations, native_migrations
-from .._quorumlite import NativeNode, Result, Row, Rows
+from .._quorumlite import NativeNode, Result, Row, Rows, query
 from .._results import first_row, first_value
 from .._types import Params, Path, Statement
 from .backup import load_backup, write_backup
@@ -222,6 +222,8 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
             >>> [dict(row) for row in rows]
             [{'id': 1, 'name': 'ann'}]
         """
+        if row_type is None and self._tracer.hook.function is None:
+            return query(self._native, sql, params, options, True)
         rows = self._query(sql, params, options)
         return rows if row_type is None else rows.as_type(row_type)
 

@@ -17,7 +17,8 @@ class SqlHandle[Native](Handle[Native]):
     """The bodies of the SQL methods. Each subclass declares its own signatures and documentation.
 
     A statement can be so quick that an empty ``with`` block would slow it down. So ``_query`` and
-    ``_execute`` enter none unless there is a hook.
+    ``_execute`` enter none unless there is a hook, and the most frequent methods then also save
+    the frame of these two.
     """
 
     __slots__ = ("_tracer",)

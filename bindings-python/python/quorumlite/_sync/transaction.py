@@ -7,7 +7,7 @@ from typing import Any, Self, final, overload
 
 from .._enclosing import enter, leave
 from .._errors import Error
-from .._quorumlite import NativeTransaction, Row, Rows, TransactionResult
+from .._quorumlite import NativeTransaction, Row, Rows, TransactionResult, execute, query
 from .._results import first_row, first_value
 from .._tracing import Tracer
 from .._types import Params, Statement
@@ -61,6 +61,8 @@ class Transaction(SqlHandle[NativeTransaction]):
             ForbiddenError: The statement writes.
             BusyError: The transaction exceeded its idle or total timeout.
         """
+        if row_type is None and self._tracer.hook.function is None:
+            return query(self._native, sql, params, None, True)
         rows = self._query(sql, params, None)
         return rows if row_type is None else rows.as_type(row_type)
 
@@ -110,7 +112,11 @@ class Transaction(SqlHandle[NativeTransaction]):
             ForbiddenError: The statement needs a session, as ATTACH and BEGIN do.
             BusyError: The write lock was not free in time, or the transaction took too long.
         """
-        result: TransactionResult = self._execute(sql, params, None)
+        result: TransactionResult = (
+            execute(self._native, sql, params, None, True)
+            if self._tracer.hook.function is None
+            else self._execute(sql, params, None)
+        )
         return result
 
     def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
