@@ -139,8 +139,13 @@ fn begin_write<'py>(
 ) -> PyResult<(Call<'py>, Arc<SqlHandle>, IfAbandoned)> {
     let (call, handle) = begin(handle, blocking)?;
     let if_abandoned = match *handle {
-        SqlHandle::Database(_) => call.check_descriptors().map(|()| IfAbandoned::Continue)?,
-        SqlHandle::Session(_) => call.check_descriptors().map(|()| IfAbandoned::Stop)?,
+        SqlHandle::Database(_) if !blocking => {
+            call.check_descriptors().map(|()| IfAbandoned::Continue)?
+        }
+        // The leader ends a write that has lost its caller, so Ctrl-C frees the write lock.
+        SqlHandle::Database(_) | SqlHandle::Session(_) => {
+            call.check_descriptors().map(|()| IfAbandoned::Stop)?
+        }
         SqlHandle::Transaction(_) => IfAbandoned::Stop,
     };
     Ok((call, handle, if_abandoned))

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 import quorumlite
-from conftest import HANG, check, until
+from conftest import HANG, check
 from quorumlite import aio
 
 ENDLESS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
@@ -43,13 +43,22 @@ def test_ctrl_c_rolls_the_transaction_of_a_statement_back(node: quorumlite.Node)
 
 
 @needs_timers
-def test_a_write_that_waits_continues_after_ctrl_c(node: quorumlite.Node) -> None:
+def test_ctrl_c_ends_a_write_that_waits_for_the_lock(node: quorumlite.Node) -> None:
     holder = node.transaction(idle_timeout=HANG)
     holder.execute("INSERT INTO t VALUES (1, 'first')")
     with soon(signal.default_int_handler), pytest.raises(KeyboardInterrupt):
         node.execute("INSERT INTO t VALUES (2, 'second')", timeout=HANG)
     holder.commit()
-    until(lambda: node.query("SELECT v FROM t") == [("first",), ("second",)])
+    node.execute("INSERT INTO t VALUES (3, 'third')")
+    assert node.query("SELECT v FROM t") == [("first",), ("third",)]
+
+
+@needs_timers
+def test_ctrl_c_frees_the_lock_of_an_endless_write(node: quorumlite.Node) -> None:
+    with soon(signal.default_int_handler), pytest.raises(KeyboardInterrupt):
+        node.execute(f"INSERT INTO t VALUES (1, ({ENDLESS}))", timeout=100 * HANG)
+    node.execute("INSERT INTO t VALUES (2, 'kept')", timeout=HANG)
+    assert node.query("SELECT v FROM t") == [("kept",)]
 
 
 @needs_timers

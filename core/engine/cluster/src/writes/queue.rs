@@ -395,7 +395,7 @@ impl State {
     }
 
     /// Whether nobody has waited for the running `item`, or a copy of it, for as long as a sender
-    /// needs to send it again.
+    /// needs to send it again. A synchronous caller is on this node, and would not.
     fn has_lost_caller(&mut self, item: &Item) -> bool {
         let receipt = &item.write().receipt;
         let is_copy = |write: &Identified| receipt.id.is_some() && write.receipt.id == receipt.id;
@@ -407,6 +407,9 @@ impl State {
         if is_wanted {
             self.unwanted = None;
             return false;
+        }
+        if self.jobs[item.place.job].is_synchronous {
+            return true;
         }
         self.unwanted.take_if(|(place, _)| *place != item.place);
         let (_, since) = *self.unwanted.get_or_insert((item.place, env::now()));
