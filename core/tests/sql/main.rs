@@ -15,6 +15,7 @@ mod scripts;
 mod serializable_checker;
 mod sessions;
 mod shared_commits;
+mod single_writes;
 mod sql_logic;
 #[path = "../support/mod.rs"]
 mod support;
