@@ -13,6 +13,7 @@ use quorumlite::{
 };
 
 use crate::support::process::{Processes, serve, setup};
+use crate::support::sessions::number;
 use crate::support::small_disk::SmallDisk;
 use crate::support::{
     TEST_TIMEOUT, equal_content, eventually, eventually_sync, free_address, integer, member, query,
@@ -293,8 +294,16 @@ async fn a_follower_reads_what_it_has_while_a_commit_does_not_fit_also_after_a_r
     close(&nodes).await;
 }
 
-/// Another program fills the disks of both followers, up to `bytes`, and no data can be added.
-async fn leave_followers_free(dir: &Path, leader: &Node, bytes: u64) {
+/// Another program fills the disks of both followers, until they have only `bytes` free.
+async fn leave_followers_free(dir: &Path, nodes: &[Node], bytes: u64) {
+    let leader = &nodes[0];
+    // A later checkpoint would take some of the space.
+    for follower in &nodes[1..] {
+        let session = follower.session(SessionOptions::default()).unwrap();
+        let is_busy = || number(&session, "PRAGMA wal_checkpoint(TRUNCATE)");
+        eventually("a checkpoint", || async { (is_busy().await == 0).then_some(()) }).await;
+    }
+    fs::write(dir.join("0/filler"), vec![1; 4 << 20]).unwrap();
     let leave_free = |bytes| {
         for name in ["1/filler", "2/filler"] {
             let mut filler =
@@ -310,12 +319,9 @@ async fn leave_followers_free(dir: &Path, leader: &Node, bytes: u64) {
         leader.execute("INSERT INTO t(x) VALUES (zeroblob(5000))", ()).await.err()
     })
     .await;
-    // The nodes take some of the space when it first returns.
-    for _ in 0..2 {
-        leave_free(bytes);
-        // For so long, the leader may refuse a write by its last poll.
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
+    leave_free(bytes);
+    // A leader that has gained space refuses no write by its last poll of the others.
+    fs::remove_file(dir.join("0/filler")).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -326,7 +332,7 @@ async fn a_large_delete_that_fits_in_the_wals_succeeds_while_no_data_can_be_adde
                SELECT zeroblob(98000) FROM n";
     nodes[0].execute(sql, ()).await.unwrap();
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
-    leave_followers_free(dir.path(), &nodes[0], 8 << 20).await;
+    leave_followers_free(dir.path(), &nodes, 8 << 20).await;
 
     assert_full(&insert(&nodes[0]).await.unwrap_err());
     // It changes a few bytes in each of 3 MiB of pages, and so is small in the log.
@@ -343,7 +349,7 @@ async fn a_vacuum_that_does_not_fit_in_the_wals_of_a_majority_fails_alone() {
                INSERT INTO t(x) SELECT replace(hex(zeroblob(14000)), '00', 'abcdefg') FROM n";
     nodes[0].execute_batch([sql, "CREATE TABLE small AS SELECT 1"]).await.unwrap();
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
-    leave_followers_free(dir.path(), &nodes[0], 6 << 20).await;
+    leave_followers_free(dir.path(), &nodes, 6 << 20).await;
 
     assert_full(&nodes[0].execute("VACUUM", ()).await.unwrap_err());
     assert_eq!(nodes[1].execute("DELETE FROM small", ()).await.unwrap().rows_affected, 1);
