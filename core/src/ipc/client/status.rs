@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use quorumlite_base::error::Result;
+use quorumlite_base::metrics::with_not_serving;
 use quorumlite_base::status::Status;
 
 use super::RemoteNode;
@@ -33,7 +34,8 @@ impl RemoteNode {
 
     pub(crate) fn metrics_text(&self) -> Result<String> {
         self.update_cache(Call::Metrics(Empty {}))?;
-        Ok(self.status_cache().metrics.lock().clone())
+        let metrics = self.status_cache().metrics.lock().clone();
+        Ok(if self.last_link().has_ended() { with_not_serving(&metrics) } else { metrics })
     }
 
     /// Stores the answer to `call`. If there is none in time, refreshes in the background.
@@ -49,10 +51,8 @@ impl RemoteNode {
         self.handle().runtime.spawn(async move {
             let refreshed = node.refresh_status().await;
             let cache = node.status_cache();
-            if let Err(error) = refreshed
-                && let Some(status) = &mut *cache.status.lock()
-            {
-                status.set_not_serving(error.message().to_owned());
+            if let Err(error) = refreshed {
+                cache.set_not_serving(error.message());
             }
             cache.is_refreshing.store(false, Ordering::Release);
         });

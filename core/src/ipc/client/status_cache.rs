@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicBool;
 
 use quorumlite_base::error::Result;
+use quorumlite_base::metrics::with_not_serving;
 use quorumlite_base::status::Status;
 use quorumlite_base::sync::Mutex;
 
@@ -28,5 +29,14 @@ impl StatusCache {
             _ => return Err(unexpected()),
         }
         Ok(())
+    }
+
+    /// Records that the owner has not answered, until its next answers.
+    pub(super) fn set_not_serving(&self, reason: &str) {
+        if let Some(status) = &mut *self.status.lock() {
+            status.set_not_serving(reason.to_owned());
+        }
+        let mut metrics = self.metrics.lock();
+        *metrics = with_not_serving(&metrics);
     }
 }

@@ -13,4 +13,4 @@ pub use counters::Counters;
 pub use histogram::{Buckets, Histogram};
 pub use recorder::Exporter;
 pub use samples::{Totals, samples};
-pub use text::text;
+pub use text::{text, with_not_serving};

@@ -8,6 +8,8 @@ use crate::status::{FeedInfo, Status};
 
 /// Whether the node serves.
 pub(super) const SERVING: &str = "quorumlite_serving";
+/// The number of problems, with the label `code` last.
+pub(super) const PROBLEMS: &str = "quorumlite_problems";
 
 /// Totals from a node's components since it was opened.
 pub struct Totals<'a> {
@@ -226,7 +228,7 @@ fn problems(status: &Status, all: &mut Vec<Sample>) {
     all.extend(ProblemCode::ALL.iter().map(|&code| {
         let count = status.problems.iter().filter(|problem| problem.is(code)).count();
         Sample {
-            name: "quorumlite_problems",
+            name: PROBLEMS,
             help: "The number of problems with this code in the status.",
             labels: vec![("node", status.node_id.clone()), ("code", code.as_str().to_owned())],
             value: Value::Gauge(count as f64),

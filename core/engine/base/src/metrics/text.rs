@@ -2,7 +2,8 @@
 
 use std::fmt::Write;
 
-use super::samples::{Sample, Value};
+use super::samples::{PROBLEMS, SERVING, Sample, Value};
+use crate::problem::ProblemCode;
 
 /// Formats samples for Prometheus.
 pub fn text(samples: &[Sample]) -> String {
@@ -41,6 +42,22 @@ pub fn text(samples: &[Sample]) -> String {
     out
 }
 
+/// Does to a node's [`text`] what `Status::set_not_serving` does to its status.
+pub fn with_not_serving(text: &str) -> String {
+    let last_label = format!("code=\"{}\"}}", ProblemCode::NotServing.as_str());
+    let mut out = String::with_capacity(text.len());
+    for old in text.lines() {
+        let (series, value) = old.rsplit_once(' ').unwrap_or((old, ""));
+        let value = match series.split_once('{') {
+            Some((SERVING, _)) => "0",
+            Some((PROBLEMS, labels)) if labels.ends_with(&last_label) => "1",
+            _ => value,
+        };
+        line(&mut out, format_args!("{series} {value}"));
+    }
+    out
+}
+
 fn line(out: &mut String, line: std::fmt::Arguments<'_>) {
     // Writing to a `String` cannot fail.
     let _ = writeln!(out, "{line}");
@@ -57,6 +74,29 @@ mod tests {
 
     use super::*;
     use crate::metrics::Histogram;
+
+    #[test]
+    fn a_lost_owner_changes_only_the_two_samples_that_say_so() {
+        let metrics = |serving, not_serving| {
+            let sample = |name, code: Option<&str>, value| {
+                let labels = [("node", Some("a {node}")), ("code", code)].into_iter();
+                let labels = labels.filter_map(|(key, text)| Some((key, text?.to_owned())));
+                Sample {
+                    name,
+                    help: "Helps.",
+                    labels: labels.collect(),
+                    value: Value::Gauge(value),
+                }
+            };
+            text(&[
+                sample(SERVING, None, serving),
+                sample("quorumlite_leader", None, 1.0),
+                sample(PROBLEMS, Some("NOT_SERVING"), not_serving),
+                sample(PROBLEMS, Some("LOW_SPACE"), 0.0),
+            ])
+        };
+        assert_eq!(with_not_serving(&metrics(1.0, 0.0)), metrics(0.0, 1.0));
+    }
 
     #[test]
     fn each_metric_has_one_header_and_cumulative_buckets() {
