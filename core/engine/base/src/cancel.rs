@@ -126,12 +126,6 @@ impl Cancel {
         self.state() != ACTIVE
     }
 
-    /// Whether [`Cancel::run_check`] does anything.
-    #[doc(hidden)]
-    pub fn has_check(&self) -> bool {
-        self.0.check.is_some() || self.0.parents.iter().any(Cancel::has_check)
-    }
-
     /// Runs the check callbacks of this token and its parents, which are application code.
     #[doc(hidden)]
     pub fn run_check(&self) {
@@ -275,10 +269,9 @@ mod tests {
     fn a_check_callback_can_cancel() {
         let asked = Cancel::with_check(|| false);
         let read = Cancel::child([&asked]);
-        assert!(read.has_check() && !read.ended());
+        assert!(!read.ended());
         read.run_check();
         assert!(read.ended());
-        assert!(!Cancel::child([&Cancel::new()]).has_check());
     }
 
     #[test]

@@ -54,12 +54,13 @@ struct CallLimits {
     lock_deadline: Instant,
     turn_deadline: Option<Deadline>,
     cancel: Cancel,
+    /// `None` until the first check, which most statements never reach.
     next_poll: Option<Instant>,
 }
 
 impl CallLimits {
     fn cancellation(&mut self, now: Instant) -> Option<Error> {
-        if self.next_poll.is_some_and(|at| at <= now) {
+        if *self.next_poll.get_or_insert(now + POLL_INTERVAL) <= now {
             self.next_poll = Some(now + POLL_INTERVAL);
             self.cancel.run_check();
             if caller::check() {
@@ -103,14 +104,12 @@ impl Hooks {
         cancel: &Cancel,
         work: impl FnOnce() -> T,
     ) -> T {
-        let has_check = caller::can_stop() || cancel.has_check();
-        let next_poll = has_check.then(|| env::now() + POLL_INTERVAL);
         self.call.replace(Some(CallLimits {
             deadline,
             lock_deadline,
             turn_deadline,
             cancel: cancel.clone(),
-            next_poll,
+            next_poll: None,
         }));
         self.failure.take();
         let result = work();

@@ -247,6 +247,12 @@ impl Pool {
         Ok(self.lend(connection, scope, origin))
     }
 
+    /// Borrows an idle connection for reading. Does not block, so the database may turn out to have
+    /// been replaced.
+    pub fn try_take(self: &Arc<Self>, database: &str, origin: Origin) -> Option<Pooled> {
+        Some(self.lend(self.take_idle(database)?, Scope::Query, origin))
+    }
+
     /// Runs `statement` on a thread that may block. Dropping the future cancels it.
     ///
     /// # Errors
@@ -367,7 +373,7 @@ impl Pool {
             limits.deadline = limits.deadline.min(env::now() + INLINE_TIMEOUT);
         }
         let _permit = self.queries.try_acquire().ok()?;
-        let mut pooled = self.lend(self.take_idle(database)?, Scope::Query, read.origin);
+        let mut pooled = self.try_take(database, read.origin)?;
         pooled.native().set_shows_pending_writes(!read.confirmed);
         pooled.native().set_may_block(false);
         pooled.native().begin_lazily();

@@ -19,7 +19,7 @@ use crate::deferred::PLACEHOLDERS;
 use crate::error::{from_code, last_error};
 use crate::guards::redaction::Redaction;
 use crate::program::Length;
-use crate::sql::{Pragma, begins_with};
+use crate::sql::{Pragma, Verb, begins_with};
 
 /// A function of SQLite that describes a column.
 pub(crate) type ColumnText = unsafe extern "C" fn(*mut sqlite3_stmt, c_int) -> *const c_char;
@@ -27,6 +27,7 @@ pub(crate) type ColumnText = unsafe extern "C" fn(*mut sqlite3_stmt, c_int) -> *
 pub(crate) struct Prepared {
     handle: *mut sqlite3_stmt,
     pub(crate) access: Arc<Access>,
+    pub(crate) verb: Verb,
     /// The names with their prefixes; `None` for `?`.
     pub(crate) parameters: Vec<Option<String>>,
     pub(crate) redaction: Redaction,
@@ -36,7 +37,7 @@ pub(crate) struct Prepared {
 }
 
 /// What has been found out about a statement, in one `generation` of the schema.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Facts {
     pub(crate) generation: Option<c_int>,
     pub(crate) uses_vectors: Option<bool>,
@@ -84,6 +85,7 @@ impl Prepared {
             Ok(Prepared {
                 handle,
                 access: Access { is_read_only, control, pragma, ..access }.into(),
+                verb: Verb::of(sql),
                 parameters,
                 redaction: Redaction {
                     is_bytecode: ffi::sqlite3_stmt_isexplain(handle) == 1,

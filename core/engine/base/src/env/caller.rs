@@ -27,6 +27,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 thread_local! {
     /// The innermost [`block_on`] of this thread.
     static CALLER: Cell<Option<Caller>> = const { Cell::new(None) };
+    /// That of the last call, if no waker refers to it any more.
+    static SPARE_PARKER: Cell<Option<Arc<Parker>>> = const { Cell::new(None) };
 }
 
 #[derive(Clone, Copy)]
@@ -51,7 +53,19 @@ impl Drop for Restore {
 /// Once `should_stop` has returned true, a running statement fails with `CANCELLED`, and the next
 /// wait ends the call with `None`.
 pub fn block_on<T>(call: impl Future<Output = T>, should_stop: Option<ShouldStop>) -> Option<T> {
-    let parker = Arc::new(Parker::default());
+    let parker = SPARE_PARKER.try_with(Cell::take).ok().flatten().unwrap_or_default();
+    let value = poll_to_end(call, &parker, should_stop);
+    if Arc::strong_count(&parker) == 1 {
+        _ = SPARE_PARKER.try_with(|spare| spare.set(Some(parker)));
+    }
+    value
+}
+
+fn poll_to_end<T>(
+    call: impl Future<Output = T>,
+    parker: &Arc<Parker>,
+    should_stop: Option<ShouldStop>,
+) -> Option<T> {
     let waker = Waker::from(parker.clone());
     let caller = Caller { waker: waker.data(), should_stop, has_stopped: false };
     let _restore = Restore(CALLER.replace(Some(caller)));

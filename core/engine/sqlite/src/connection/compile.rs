@@ -1,5 +1,7 @@
 //! Compiles statements under the connection's policy, and caches them.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +27,8 @@ const MAX_CACHED_BYTES: usize = 16 << 10;
 
 /// A statement in the cache. Only calls with the same policy may use it.
 pub(super) struct Cached {
-    prepared: Prepared,
+    /// Empty while it runs.
+    pub(super) prepared: Cell<Option<Box<Prepared>>>,
     policy: Policy,
 }
 
@@ -41,7 +44,8 @@ impl Connection {
         sql: &str,
         work: impl FnOnce(&mut Connection, &mut Prepared) -> Result<T>,
     ) -> Result<T> {
-        let (mut key, mut prepared) = self.prepare(sql)?;
+        let cached = self.cached(sql);
+        let mut prepared = self.prepare(sql, cached.as_deref())?;
         let result = work(self, &mut prepared);
         prepared.reset();
         let policy = self.hooks.policy.get();
@@ -51,23 +55,27 @@ impl Connection {
         {
             self.settings = settings;
         }
-        if key.is_none() && may_cache(sql, &prepared.access) {
-            key = Some(sql.to_owned());
-        }
-        if let Some(key) = key {
-            self.statements.insert(key, Cached { prepared, policy });
+        if let Some(cached) = cached {
+            cached.prepared.set(Some(prepared));
+        } else if may_cache(sql, &prepared.access) {
+            let prepared = Cell::new(Some(prepared));
+            self.statements.insert(sql.to_owned(), Rc::new(Cached { prepared, policy }));
         }
         result
     }
 
-    /// Takes the statement out of the cache, together with its key, or else compiles it.
-    pub(super) fn prepare(&mut self, sql: &str) -> Result<(Option<String>, Prepared)> {
-        if let Some((key, cached)) = self.statements.remove_entry(sql)
-            && cached.policy == self.hooks.policy.get()
-        {
-            return Ok((Some(key), cached.prepared));
+    /// The place of `sql` in the cache, if it has one for the current policy.
+    pub(super) fn cached(&mut self, sql: &str) -> Option<Rc<Cached>> {
+        let policy = self.hooks.policy.get();
+        self.statements.get(sql).filter(|cached| cached.policy == policy).cloned()
+    }
+
+    /// Takes the statement out of its place in the cache, or else compiles it.
+    pub(super) fn prepare(&mut self, sql: &str, cached: Option<&Cached>) -> Result<Box<Prepared>> {
+        match cached.and_then(|cached| cached.prepared.take()) {
+            Some(prepared) => Ok(prepared),
+            None => self.compile_on_current_schema(sql).map(Box::new),
         }
-        Ok((None, self.compile_on_current_schema(sql)?))
     }
 
     fn compile_on_current_schema(&mut self, sql: &str) -> Result<Prepared> {

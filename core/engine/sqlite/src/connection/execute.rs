@@ -66,6 +66,7 @@ impl Connection {
         mut sink: Option<&mut dyn FnMut(Rows) -> Result<()>>,
     ) -> Result<Outcome> {
         self.rebuilds.check(&self.sqlite, sql).inspect_err(|_| _ = self.roll_back())?;
+        let generation = self.generation;
         let outcome = self.call(limits, |this| {
             this.with_prepared(sql, |this, prepared| {
                 bind(prepared, params)?;
@@ -79,7 +80,10 @@ impl Connection {
                     sink(part.rows)?;
                     part = read_rows(prepared, limits, extent)?;
                 }
-                Ok(this.outcome(sql, part, old_total))
+                let only_uses_rows =
+                    prepared.verb != Verb::Other && prepared.access.pragma.is_none();
+                this.generation = generation.filter(|_| only_uses_rows);
+                Ok(this.outcome(prepared.verb, part, old_total))
             })
         })?;
         // The implicit DELETE of a DROP TABLE counts its own rows as `changes()`.
@@ -99,11 +103,11 @@ impl Connection {
         self.call(limits, |this| this.with_prepared(sql, |_, prepared| bind(prepared, params)))
     }
 
-    /// The outcome of `sql`, which has just ended. `total_changes()` was `old_total` before.
-    fn outcome(&self, sql: &str, last: Part, old_total: u64) -> Outcome {
+    /// The outcome of a statement that has just ended. `total_changes()` was `old_total` before.
+    fn outcome(&self, verb: Verb, last: Part, old_total: u64) -> Outcome {
         let all_changes = self.sqlite.total_changes().wrapping_sub(old_total);
         // Other statements change rows only as a side effect, such as those of a new virtual table.
-        let has_changed = all_changes > 0 && Verb::of(sql) == Verb::Change;
+        let has_changed = all_changes > 0 && verb == Verb::Change;
         let rows_affected = if has_changed { self.sqlite.changes() } else { 0 };
         let rowid = self.sqlite.last_insert_rowid();
         let has_inserted = rows_affected > 0 && self.hooks.old_rowid.get() != Some(rowid);
@@ -118,7 +122,9 @@ impl Connection {
 
     /// Starts a query, whose rows [`Connection::fetch`] returns.
     pub fn open_cursor(&mut self, statement: &Statement, limits: &Limits) -> Result<Cursor> {
-        let (_, mut prepared) = self.call(limits, |this| this.prepare(&statement.sql))?;
+        let cached = self.cached(&statement.sql);
+        let mut prepared =
+            *self.call(limits, |this| this.prepare(&statement.sql, cached.as_deref()))?;
         bind(&mut prepared, &statement.params)?;
         self.cursor_count += 1;
         self.cursors.insert(Cursor(self.cursor_count), prepared);

@@ -8,12 +8,16 @@ use super::compile::SCHEMA_PROBE;
 use super::{Connection, Limits};
 use crate::bind::bind;
 use crate::guards::vector_tables::is_vector_table;
+use crate::policy::Scope;
 use crate::prepared::{Facts, Prepared};
 use crate::program::Length;
 
 impl Connection {
     /// Whether `sql` uses a table of sqlite-vec, which keeps a part of a row that it has refused.
     pub fn uses_vectors(&mut self, sql: &str, limits: &Limits) -> bool {
+        if let Some(uses_vectors) = self.known_facts(sql).and_then(|facts| facts.uses_vectors) {
+            return uses_vectors;
+        }
         let found = self.with_facts(sql, limits, |this, prepared| {
             let has_vectors = |table: &String| is_vector_table(&this.sqlite, "main", table);
             let find = || prepared.access.tables.iter().any(has_vectors);
@@ -24,6 +28,9 @@ impl Connection {
 
     /// How long `statement` may run, which it must do next. It is [`Length::Unknown`] if it cannot.
     pub fn length(&mut self, statement: &Statement, limits: &Limits) -> Length {
+        if let Some(length) = self.known_facts(&statement.sql).and_then(|facts| facts.length) {
+            return length;
+        }
         let found = self.with_facts(&statement.sql, limits, |this, prepared| {
             if prepared.facts.length.is_none() && bind(prepared, &statement.params).is_ok() {
                 prepared.facts.length = Some(this.find_length(&statement.sql));
@@ -45,6 +52,16 @@ impl Connection {
         Length::of(&self.trusted(list).unwrap_or_default())
     }
 
+    /// The facts of `sql`, if they are current without asking SQLite.
+    fn known_facts(&mut self, sql: &str) -> Option<Facts> {
+        let generation = self.generation.filter(|_| self.in_transaction())?;
+        let cached = self.cached(sql)?;
+        let prepared = cached.prepared.take()?;
+        let facts = prepared.facts;
+        cached.prepared.set(Some(prepared));
+        (facts.generation == Some(generation)).then_some(facts)
+    }
+
     /// Runs `work` on the statement `sql`, whose facts are current or missing.
     fn with_facts<T>(
         &mut self,
@@ -55,7 +72,10 @@ impl Connection {
         self.call(limits, |this| {
             // The probe would take the snapshot of a transaction that has yet to get the lock.
             let has_lock = this.native.as_mut().is_some_and(|native| native.has_lock());
-            let generation = has_lock.then(|| this.trusted(Connection::generation)).transpose()?;
+            let may_probe = has_lock || this.hooks.policy.get().scope == Scope::Query;
+            let generation =
+                may_probe.then(|| this.trusted(Connection::probe_generation)).transpose()?;
+            this.generation = generation.filter(|_| this.in_transaction());
             this.with_prepared(sql, |this, prepared| {
                 if generation.is_none() || generation != prepared.facts.generation {
                     prepared.facts = Facts { generation, ..Facts::default() };
@@ -66,7 +86,7 @@ impl Connection {
     }
 
     /// A number that changes whenever a statement may get another program.
-    fn generation(&mut self) -> Result<i32> {
+    fn probe_generation(&mut self) -> Result<i32> {
         let probe = match self.probe.take() {
             Some(probe) => probe,
             None => self.compile(SCHEMA_PROBE)?,
@@ -93,6 +113,26 @@ mod tests {
         CREATE TRIGGER audit AFTER INSERT ON audited BEGIN SELECT 1; END;
         CREATE VIRTUAL TABLE search USING fts5(body);
     ";
+
+    #[test]
+    fn facts_are_found_again_after_a_change_of_the_schema() {
+        let mut connection =
+            Connection::open_plain(":memory:".as_ref(), Default::default()).unwrap();
+        let limits = &Limits::none();
+        let query = Statement::from("SELECT * FROM item WHERE size = 1");
+        let run = |connection: &mut Connection, sql| _ = connection.run(sql, limits).unwrap();
+        connection.set_policy(Scope::Query, crate::Origin::Application);
+        run(&mut connection, "CREATE TABLE item(size)");
+        run(&mut connection, "BEGIN");
+        assert_eq!(connection.length(&query, limits), Long);
+        run(&mut connection, "INSERT INTO item VALUES (1)");
+        assert!(connection.known_facts(&query.sql).is_some());
+        run(&mut connection, "DROP TABLE item");
+        run(&mut connection, "CREATE VIRTUAL TABLE item USING fts5(size)");
+        assert_eq!(connection.length(&query, limits), Unknown);
+        connection.roll_back().unwrap();
+        assert_eq!(connection.length(&query, limits), Long);
+    }
 
     #[test]
     fn only_statements_without_loops_are_short() {

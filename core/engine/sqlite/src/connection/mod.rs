@@ -8,6 +8,7 @@ mod usage;
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -46,9 +47,11 @@ const CACHED_STATEMENTS: usize = 256;
 
 /// All methods may block, but dropping does not. The fields are dropped in this order.
 pub struct Connection {
-    statements: LruCache<String, Cached, FixedState>,
+    statements: LruCache<String, Rc<Cached>, FixedState>,
     /// Tells when the schema has changed: see [`facts`].
     probe: Option<Prepared>,
+    /// The probe's last answer, while the transaction has only read and changed rows since.
+    generation: Option<i32>,
     cursors: BTreeMap<Cursor, Prepared>,
     cursor_count: u64,
     compiled: Compiled,
@@ -163,6 +166,7 @@ impl Connection {
         let mut connection = Connection {
             statements: LruCache::with_hasher(CACHED_STATEMENTS, FixedState::default()),
             probe: None,
+            generation: None,
             cursors: BTreeMap::new(),
             cursor_count: 0,
             compiled: Compiled::default(),
@@ -232,6 +236,7 @@ impl Connection {
     /// Changes the settings. Unset ones get the defaults of the native API.
     pub fn configure(&mut self, settings: ConnectionSettings) -> Result<()> {
         if settings != self.settings {
+            self.generation = None;
             self.trusted(|this| settings::apply(&this.sqlite, this.settings, settings))?;
             self.settings = settings;
         }
@@ -261,6 +266,14 @@ impl Connection {
         // SAFETY: the connection is open, and null stands for all of its databases.
         unsafe {
             ffi::sqlite3_txn_state(self.sqlite.handle(), std::ptr::null()) == ffi::SQLITE_TXN_WRITE
+        }
+    }
+
+    /// Whether the open transaction has begun to read.
+    pub fn has_snapshot(&self) -> bool {
+        // SAFETY: the connection is open.
+        unsafe {
+            ffi::sqlite3_txn_state(self.sqlite.handle(), c"main".as_ptr()) != ffi::SQLITE_TXN_NONE
         }
     }
 
@@ -311,11 +324,13 @@ impl Connection {
     /// `CONFLICT` if the transaction has seen a commit that failed. It has ended anyway.
     pub fn roll_back(&mut self) -> Result<()> {
         self.cursors.clear();
+        self.generation = None;
         if !self.in_transaction() {
             return Ok(());
         }
-        let (result, cause) =
-            capture_error(|| self.trusted(|this| this.sqlite.execute_batch("ROLLBACK")));
+        let roll_back =
+            |this: &mut Connection| this.sqlite.prepare_cached("ROLLBACK")?.raw_execute();
+        let (result, cause) = capture_error(|| self.trusted(roll_back).map(drop));
         cause.map_or(result.map_err(convert), Err)
     }
 
@@ -334,6 +349,7 @@ impl Connection {
         limits: &Limits,
         work: impl FnOnce(&mut Connection) -> Result<T>,
     ) -> Result<T> {
+        self.generation = None;
         if let Some(reason) = limits.cancel.reason() {
             return Err(reason);
         }

@@ -1,6 +1,6 @@
 //! The names of the tables that a statement drops, renames or fills.
 
-use super::{after_blanks, has_keyword, inserted_table, is_one_of, tokens, unquote};
+use super::{after_blanks, has_keyword, inserted_table, is_one_of, starts_with, tokens, unquote};
 
 /// The table of a DROP TABLE, without its schema and quotes.
 pub fn dropped_table(sql: &str) -> Option<String> {
@@ -42,7 +42,8 @@ pub(crate) fn new_table_name(sql: &str) -> Option<String> {
 
 /// The other tokens of a statement that begins with `keyword` and TABLE.
 fn words_after<'a>(sql: &'a str, keyword: &str) -> Option<Vec<&'a str>> {
-    let mut words = tokens(after_blanks(sql)).take_while(|token| *token != ";");
+    let sql = Some(after_blanks(sql)).filter(|sql| starts_with(sql, keyword))?;
+    let mut words = tokens(sql).take_while(|token| *token != ";");
     let is_match = is_one_of(words.next()?, &[keyword]) && is_one_of(words.next()?, &["TABLE"]);
     is_match.then(|| words.collect())
 }
