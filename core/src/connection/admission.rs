@@ -52,6 +52,11 @@ impl State {
         Ok(Some(thread))
     }
 
+    /// Whether a caller that brings its own thread has nothing to wait for.
+    pub(super) fn is_admitted(&mut self) -> bool {
+        self.options.read_only && self.open.is_some() || self.has_lock()
+    }
+
     fn takes_lock(&self, intent: Intent) -> bool {
         // A write may be to a temporary table.
         if self.is_always_optimistic() || self.options.read_only || self.status.has_temporary {

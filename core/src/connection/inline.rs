@@ -1,17 +1,22 @@
 //! Runs a transaction's short statements on the thread of an event loop, which must not wait.
 //!
-//! The transaction must hold the write lock, because its statements then need nothing from the node.
-//! A query that turns out to be slow is interrupted, and starts again on a worker. Interrupting a
-//! write would roll the transaction back, so its program must show beforehand that it is short.
+//! The transaction must hold the write lock or only read, because its statements then need nothing
+//! from the node. A query that turns out to be slow is interrupted, and starts again on a worker.
+//! Interrupting a write would roll the transaction back, so its program must show beforehand that it
+//! is short.
 
+use futures_util::FutureExt;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::{INLINE_TIMEOUT, Length, Limits, MAX_INLINE_BYTES, Verb, is_query};
+use quorumlite_sqlite::{
+    INLINE_TIMEOUT, Length, Limits, MAX_INLINE_BYTES, Patience, Verb, is_query,
+};
 
+use super::options::TransactionMode;
 use super::result::TransactionResult;
-use super::state::State;
+use super::state::{Purpose, Source, State};
 
 impl State {
     /// Returns `None` if `statement` needs a worker. It has had no effect then.
@@ -20,19 +25,21 @@ impl State {
         statement: &Statement,
         closed: &Cancel,
     ) -> Option<Result<TransactionResult>> {
-        let is_change = Verb::of(&statement.sql) == Verb::Change;
-        if !self.allows_inline(statement) || !is_change && !is_query(&statement.sql) {
+        let is_change = !is_query(&statement.sql);
+        if is_change && Verb::of(&statement.sql) != Verb::Change {
             return None;
         }
         let limits = self.limits(closed);
-        self.opened()?.native().set_may_block(false);
-        let result = match (self.opened()?.length(statement, &limits), is_change) {
-            (Length::Short, true) => Some(self.run(statement.clone(), &limits)),
-            (Length::Short | Length::Long, false) => self.try_query(statement, limits),
-            _ => None,
-        };
-        self.opened()?.native().set_may_block(true);
-        // Only the repair of a damaged page would have had to wait, and that costs the lock.
+        if !is_change && self.only_reads() && self.connection.is_none() && self.failure.is_none() {
+            return self.begin_with(statement, limits).map(Ok);
+        }
+        let has_snapshot = self.only_reads() && self.opened()?.has_snapshot();
+        if !has_snapshot && !self.opened()?.native().needs_no_waiting() {
+            return None;
+        }
+        let result =
+            self.without_blocking(|state| state.run_if_short(statement, is_change, limits));
+        // Only the repair of a damaged page would have had to wait, and that costs the snapshot.
         let result = result?.map_err(|error| match error.code() {
             ErrorCode::SQLITE_BUSY => self.lose_snapshot(),
             _ => error,
@@ -42,6 +49,82 @@ impl State {
             self.failure = None;
         }
         Some(result)
+    }
+
+    /// Whether a commit or a rollback needs nothing from the node. The last reader of an
+    /// application's own file may have to complete that.
+    pub(super) fn may_end_inline(&self) -> bool {
+        let sql = self.node.sql();
+        self.only_reads() && !sql.pool.mount().places().has_place(&sql.database)
+    }
+
+    /// Runs `work`, in which the connection fails where it would wait for the node.
+    pub(super) fn without_blocking<T>(&mut self, work: impl FnOnce(&mut State) -> T) -> T {
+        self.set_may_block(false);
+        let result = work(self);
+        self.set_may_block(true);
+        result
+    }
+
+    fn set_may_block(&mut self, may_block: bool) {
+        if let Some(connection) = self.opened() {
+            connection.native().set_may_block(may_block);
+        }
+    }
+
+    /// Whether it is a read-only transaction that needs no more to begin than a query does.
+    fn only_reads(&self) -> bool {
+        self.purpose == Purpose::Transaction
+            && self.options.read_only
+            && self.key.is_none()
+            && self.mode() != TransactionMode::Immediate
+            && !self.node.sql().creates_database
+    }
+
+    /// Begins a read-only transaction with a query. Unless that succeeds, it has not begun.
+    fn begin_with(&mut self, statement: &Statement, limits: Limits) -> Option<TransactionResult> {
+        let result = self.take_idle_connection().and_then(|()| {
+            self.without_blocking(|state| {
+                state.begin(state.mode(), &limits).ok()?;
+                state.open.as_mut()?.has_snapshot = true;
+                state.run_if_short(statement, false, limits)?.ok()
+            })
+        });
+        if result.is_none() {
+            _ = self.without_blocking(State::roll_back);
+            self.failure = None;
+            self.release();
+        }
+        result
+    }
+
+    /// Returns `None` unless the files are current, and descriptors and a connection are free.
+    fn take_idle_connection(&mut self) -> Option<()> {
+        if !self.node.is_caught_up(&self.read_options(None), self.after) {
+            return None;
+        }
+        let sql = self.node.sql();
+        let patience = Patience::Until(env::now());
+        let admission = sql.pool.admit_transaction(&sql.database, sql.origin, patience);
+        self.descriptors = Some(admission.now_or_never()?.ok()?);
+        let pooled = sql.pool.try_take(&sql.database, sql.origin)?;
+        self.adopt(Source::Pooled(pooled.into()), sql.settings).ok()
+    }
+
+    fn run_if_short(
+        &mut self,
+        statement: &Statement,
+        is_change: bool,
+        limits: Limits,
+    ) -> Option<Result<TransactionResult>> {
+        if !self.allows_inline(statement) {
+            return None;
+        }
+        match (self.opened()?.length(statement, &limits), is_change) {
+            (Length::Short, true) => Some(self.run(statement.clone(), &limits)),
+            (Length::Short | Length::Long, false) => self.try_query(statement, limits),
+            _ => None,
+        }
     }
 
     fn allows_inline(&mut self, statement: &Statement) -> bool {
@@ -56,7 +139,7 @@ impl State {
             && self.node.check_running().is_ok()
             && self.opened().is_some_and(|connection| {
                 let own = connection.settings();
-                statement.settings.or(own) == own && connection.native().needs_no_waiting()
+                statement.settings.or(own) == own
             })
     }
 

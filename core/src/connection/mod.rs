@@ -55,7 +55,7 @@ struct Inner {
 }
 
 /// Ends the statement and the transaction of a caller that has stopped waiting.
-struct Abandon(Option<Cancel>);
+struct Abandon<'a>(Option<&'a Cancel>);
 
 impl SharedConnection {
     /// This opens nothing yet. Every snapshot will include the log index `after`.
@@ -123,6 +123,50 @@ impl SharedConnection {
         intent: Intent,
         work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
     ) -> Result<T> {
+        if caller::may_block().await
+            && let Some(mut state) = self.try_lock()
+            && state.is_admitted()
+        {
+            return self.run_here(&mut state, work);
+        }
+        // Keeps the future small for the calls above.
+        boxed(self.wait_and_run(intent, work)).await
+    }
+
+    /// As [`SharedConnection::call`], for `work` that only ends a transaction.
+    pub(crate) async fn end<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        if let Some(mut state) = self.try_lock()
+            && state.may_end_inline()
+        {
+            return self.run_here(&mut state, |state, limits| {
+                state.without_blocking(|state| work(state, limits))
+            });
+        }
+        self.call(work).await
+    }
+
+    fn run_here<T>(
+        &self,
+        state: &mut State,
+        work: impl FnOnce(&mut State, &Limits) -> Result<T>,
+    ) -> Result<T> {
+        let _in_flight = self.0.node.writes().token();
+        let limits = state.limits(&self.0.closed);
+        let mut abandon = Abandon(Some(&limits.cancel));
+        let was_running = state.is_running();
+        let result = self.0.run(state, &limits, was_running, work);
+        abandon.0 = None;
+        result
+    }
+
+    async fn wait_and_run<T: Send + 'static>(
+        &self,
+        intent: Intent,
+        work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let inner = self.0.clone();
         let in_flight = self.0.node.writes().token();
         let mut state = inner.state.clone().lock_owned().await;
@@ -132,27 +176,12 @@ impl SharedConnection {
         }
         let thread = inner.admit(&mut state, intent).await?;
         let limits = state.limits(&inner.closed);
-        let mut abandon = Abandon(Some(limits.cancel.clone()));
-        let was_running = state.transaction().is_some() && !limits.cancel.ended();
+        let was_running = state.is_running();
+        let cancel = limits.cancel.clone();
+        let mut abandon = Abandon(Some(&cancel));
         let result = caller::run(move || {
             let _thread = thread;
-            let result = work(&mut state, &limits);
-            if caller::has_stopped() {
-                limits.cancel.fail(abandoned());
-            }
-            state.end_turn(result.as_ref().err());
-            // Nobody receives this result, so the next call must report that the transaction has
-            // ended.
-            if was_running
-                && result.is_err()
-                && state.transaction().is_none()
-                && limits.cancel.ended()
-            {
-                // A commit with an unknown outcome must not be reported as rolled back.
-                let unknown = result.as_ref().err().filter(|error| error.maybe_applied());
-                state.failure = unknown.cloned().or_else(|| limits.cancel.reason());
-            }
-            inner.end_call(&mut state);
+            let result = inner.run(&mut state, &limits, was_running, work);
             drop(in_flight);
             result
         });
@@ -161,9 +190,14 @@ impl SharedConnection {
         result
     }
 
+    /// Returns `None` if a call is running or waiting, or if this is closed.
+    fn try_lock(&self) -> Option<tokio::sync::MutexGuard<'_, State>> {
+        self.0.state.try_lock().ok().filter(|_| !self.0.closed.ended())
+    }
+
     /// Runs `work` on this thread, unless a call is running.
     pub(crate) fn try_call<T>(&self, work: impl FnOnce(&mut State) -> Option<T>) -> Option<T> {
-        work(&mut *self.0.state.try_lock().ok().filter(|_| !self.0.closed.ended())?)
+        work(&mut *self.try_lock()?)
     }
 
     /// Runs `statement` on the thread of an event loop, if it is short and needs no waiting. On
@@ -211,7 +245,32 @@ impl Inner {
         admitted
     }
 
-    fn end_call(self: &Arc<Self>, state: &mut State) {
+    /// Runs one call, and records what has become of the transaction. That `was_running` if it was
+    /// open and not cancelled when the call was admitted.
+    fn run<T>(
+        &self,
+        state: &mut State,
+        limits: &Limits,
+        was_running: bool,
+        work: impl FnOnce(&mut State, &Limits) -> Result<T>,
+    ) -> Result<T> {
+        let result = work(state, limits);
+        if caller::has_stopped() {
+            limits.cancel.fail(abandoned());
+        }
+        state.end_turn(result.as_ref().err());
+        // Nobody receives this result, so the next call must report that the transaction has ended.
+        if was_running && result.is_err() && state.transaction().is_none() && limits.cancel.ended()
+        {
+            // A commit with an unknown outcome must not be reported as rolled back.
+            let unknown = result.as_ref().err().filter(|error| error.maybe_applied());
+            state.failure = unknown.cloned().or_else(|| limits.cancel.reason());
+        }
+        self.end_call(state);
+        result
+    }
+
+    fn end_call(&self, state: &mut State) {
         if let Some((cancel, ended)) = state.end_call() {
             let watch = boxed(timeouts::watch(Arc::downgrade(&self.state), cancel, ended.clone()));
             self.node.sql().deferred.spawn(self.node.runtime(), ended, watch);
@@ -220,9 +279,9 @@ impl Inner {
     }
 }
 
-impl Drop for Abandon {
+impl Drop for Abandon<'_> {
     fn drop(&mut self) {
-        if let Some(cancel) = &self.0 {
+        if let Some(cancel) = self.0 {
             cancel.fail(abandoned());
         }
     }

@@ -103,9 +103,9 @@ pub(crate) struct Status {
     pub(crate) failure: Option<Error>,
     /// The log index of the last commit.
     pub(crate) committed: Option<u64>,
-    /// The last statement that may have changed rows, and the last that has inserted one.
-    pub(crate) last_change: TransactionResult,
-    pub(crate) last_insert: TransactionResult,
+    /// A session's last statement that may have changed rows, and its last that has inserted one.
+    pub(crate) last_change: Option<TransactionResult>,
+    pub(crate) last_insert: Option<TransactionResult>,
     pub(crate) total_changes: u64,
     /// The session has something that other connections lack, other than temporary objects.
     pub(crate) has_extensions: bool,
@@ -144,6 +144,10 @@ impl State {
     /// Whether its transactions never take the write lock.
     pub(crate) fn is_always_optimistic(&self) -> bool {
         self.node.sql().is_always_optimistic()
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| !open.cancel.ended())
     }
 
     pub(super) fn has_lock(&mut self) -> bool {
@@ -216,38 +220,47 @@ impl State {
     /// Opens the connection, unless it is open.
     pub(crate) fn connection(&mut self) -> Result<&mut Connection> {
         if self.connection.is_none() {
-            let sql = self.node.sql();
-            let options = self.node.vfs_options(self.options.timeout);
-            let (mut source, settings) = match self.purpose {
-                Purpose::Session { scope, settings, .. } => {
-                    let mut connection =
-                        Connection::open(sql.pool.mount(), &sql.database, options)?;
-                    connection.set_policy(scope, sql.origin);
-                    connection.set_busy_timeout(self.busy_timeout);
-                    connection.native().set_speculative(sql.is_always_optimistic());
-                    (Source::Own(connection.into()), settings.or(sql.settings))
-                }
-                _ if sql.creates_database => {
-                    let mut connection =
-                        Connection::open_with(sql.pool.mount(), &sql.database, options, true)?;
-                    connection.set_policy(Scope::Write, sql.origin);
-                    (Source::Own(connection.into()), sql.settings)
-                }
-                _ => {
-                    let scope = if self.options.read_only { Scope::Query } else { Scope::Write };
-                    (
-                        Source::Pooled(sql.pool.take(&sql.database, scope, sql.origin)?.into()),
-                        sql.settings,
-                    )
-                }
-            };
-            *source.get().native().options() = options;
-            let is_confirmed = self.purpose == Purpose::Stream { confirmed: true };
-            source.get().native().set_shows_pending_writes(!is_confirmed);
-            source.get().configure(settings)?;
-            self.connection = Some(source);
+            self.connect()?;
         }
         self.opened().ok_or_else(Error::closed)
+    }
+
+    fn connect(&mut self) -> Result<()> {
+        let sql = self.node.sql();
+        let options = self.node.vfs_options(self.options.timeout);
+        let (source, settings) = match self.purpose {
+            Purpose::Session { scope, settings, .. } => {
+                let mut connection = Connection::open(sql.pool.mount(), &sql.database, options)?;
+                connection.set_policy(scope, sql.origin);
+                connection.set_busy_timeout(self.busy_timeout);
+                connection.native().set_speculative(sql.is_always_optimistic());
+                (Source::Own(connection.into()), settings.or(sql.settings))
+            }
+            _ if sql.creates_database => {
+                let mut connection =
+                    Connection::open_with(sql.pool.mount(), &sql.database, options, true)?;
+                connection.set_policy(Scope::Write, sql.origin);
+                (Source::Own(connection.into()), sql.settings)
+            }
+            _ => {
+                let scope = if self.options.read_only { Scope::Query } else { Scope::Write };
+                (
+                    Source::Pooled(sql.pool.take(&sql.database, scope, sql.origin)?.into()),
+                    sql.settings,
+                )
+            }
+        };
+        self.adopt(source, settings)
+    }
+
+    /// Sets `source` up as the connection.
+    pub(super) fn adopt(&mut self, mut source: Source, settings: ConnectionSettings) -> Result<()> {
+        *source.get().native().options() = self.node.vfs_options(self.options.timeout);
+        let is_confirmed = self.purpose == Purpose::Stream { confirmed: true };
+        source.get().native().set_shows_pending_writes(!is_confirmed);
+        source.get().configure(settings)?;
+        self.connection = Some(source);
+        Ok(())
     }
 
     /// Adds a function, a collation or an extension.
@@ -276,20 +289,19 @@ impl State {
     /// Waits until the files have what a snapshot at `consistency`, or the usual level, must
     /// include.
     pub(crate) fn catch_up(&self, consistency: Option<Consistency>, limits: &Limits) -> Result<()> {
-        let consistency = consistency.or(self.options.consistency);
-        let cancel = Some(limits.cancel.clone());
-        let options = ReadOptions {
-            consistency,
-            timeout: self.options.timeout,
-            cancel,
-            ..ReadOptions::default()
-        };
+        let options = self.read_options(consistency);
         if self.node.is_caught_up(&options, self.after) {
             return Ok(());
         }
+        let options = ReadOptions { cancel: Some(limits.cancel.clone()), ..options };
         let node = self.node.clone();
         let after = self.after;
         self.wait(Effect::None, async move { node.catch_up(&options, after).await })
+    }
+
+    pub(super) fn read_options(&self, consistency: Option<Consistency>) -> ReadOptions {
+        let consistency = consistency.or(self.options.consistency);
+        ReadOptions { consistency, timeout: self.options.timeout, ..ReadOptions::default() }
     }
 
     /// Makes the node's later reads include what this connection has seen.

@@ -89,12 +89,12 @@ impl State {
             (_, Some(_)) => {}
             (_, None) => self.record_position(),
         }
-        match (&result, verb) {
-            (Ok(result), Verb::Change) => self.note_change(result),
-            (Err(_), Verb::Change) if self.connection()?.changes() == 0 => {
-                self.status.last_change = TransactionResult::default();
+        if verb == Verb::Change && self.is_session() {
+            match &result {
+                Ok(result) => self.note_change(result),
+                Err(_) if self.connection()?.changes() == 0 => self.status.last_change = None,
+                Err(_) => {}
             }
-            _ => {}
         }
         result
     }
@@ -148,9 +148,9 @@ impl State {
     fn note_change(&mut self, result: &TransactionResult) {
         let (changes, rowid) = result.counts.peek();
         self.status.total_changes += changes + result.indirect_changes();
-        self.status.last_change = result.without_rows();
+        self.status.last_change = Some(result.without_rows());
         if rowid != 0 {
-            self.status.last_insert = result.without_rows();
+            self.status.last_insert = Some(result.without_rows());
         }
     }
 

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::mpsc;
 use std::task::{Context, Poll, Waker};
 
-use quorumlite::{Config, ErrorKind, Node, Result, Transaction, params};
+use quorumlite::{Config, ErrorKind, Node, Result, Transaction, TransactionOptions, params};
 use tokio::runtime::Builder;
 use tokio::task::coop::unconstrained;
 
@@ -22,15 +22,20 @@ async fn begin() -> (Node, Transaction) {
     (node, tx)
 }
 
-/// The number of changes, if `sql` can run while no worker is free. An attempt may fail because the
-/// transaction's timeouts are being checked.
+/// The number of changes, if `sql` can run while no worker is free.
 async fn changes_inline(tx: &Transaction, sql: &str) -> Option<Result<u64>> {
-    for _ in 0..5 {
+    inline(5, async || Ok(tx.execute(sql, ()).await?.rows_affected())).await
+}
+
+/// The result of `work`, if it can run while no worker is free. An attempt may fail because a
+/// transaction's timeouts are being checked, or because the machine has held up a query.
+async fn inline<T>(attempts: u32, work: impl AsyncFn() -> T) -> Option<T> {
+    for _ in 0..attempts {
         let busy =
             Builder::new_current_thread().enable_time().max_blocking_threads(1).build().unwrap();
         let (release, released) = mpsc::channel::<()>();
         busy.spawn_blocking(move || released.recv());
-        let mut execute = pin!(unconstrained(tx.execute(sql, ())));
+        let mut execute = pin!(unconstrained(work()));
         let context = busy.enter();
         let first = execute.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         drop((context, release));
@@ -39,7 +44,7 @@ async fn changes_inline(tx: &Transaction, sql: &str) -> Option<Result<u64>> {
         }
         busy.shutdown_background();
         if let Poll::Ready(done) = first {
-            return Some(done.map(|done| done.rows_affected()));
+            return Some(done);
         }
     }
     None
@@ -74,5 +79,45 @@ async fn a_slow_or_large_query_starts_again_and_keeps_the_transaction() {
     assert_eq!(integer(&tx.query(large, ()).await.unwrap()), 200_000);
     tx.commit().await.unwrap();
     assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 1);
+    node.close().await.unwrap();
+}
+
+fn read_only(node: &Node) -> Transaction {
+    node.begin(TransactionOptions { read_only: true, ..Default::default() }).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_whole_read_only_transaction_runs_inline() {
+    let (node, tx) = begin().await;
+    let index = tx.commit().await.unwrap();
+    let read = async || {
+        let tx = read_only(&node);
+        let first = integer(&tx.query("SELECT v FROM t WHERE id = 1", ()).await.unwrap());
+        let second = integer(&tx.query("SELECT count(*) FROM t", ()).await.unwrap());
+        (first, second, tx.commit().await.unwrap())
+    };
+    assert_eq!(inline(100, read).await, Some((1, 1, index)));
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_transaction_keeps_one_snapshot_on_either_thread() {
+    let (node, tx) = begin().await;
+    tx.commit().await.unwrap();
+    let quick = "SELECT count(*) FROM t";
+    let slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 50000) \
+                SELECT (SELECT count(*) FROM t) FROM n ORDER BY i DESC LIMIT 1";
+    for (first, second) in [(quick, quick), (quick, slow), (slow, quick)] {
+        let count = integer(&node.query(quick, ()).await.unwrap());
+        let tx = read_only(&node);
+        assert_eq!(tx.query("SELECT * FROM missing", ()).await.unwrap_err().kind(), ErrorKind::Sql);
+        tx.rollback().await;
+        let tx = read_only(&node);
+        assert_eq!(integer(&tx.query(first, ()).await.unwrap()), count);
+        node.execute(INSERT, ()).await.unwrap();
+        assert_eq!(integer(&tx.query(second, ()).await.unwrap()), count);
+        tx.commit().await.unwrap();
+        assert_eq!(tx.query(quick, ()).await.unwrap_err().kind(), ErrorKind::Config);
+    }
     node.close().await.unwrap();
 }

@@ -376,12 +376,12 @@ impl Session {
     /// The rowid of this session's last insert, or 0. After BEGIN CONCURRENT, reading it can
     /// cause a conflict: see [`TransactionResult`].
     pub fn last_insert_rowid(&self) -> i64 {
-        self.connection.status().last_insert.last_insert_rowid()
+        self.connection.status().last_insert.map_or(0, |last| last.last_insert_rowid())
     }
 
     /// The rows that the last INSERT, UPDATE or DELETE of this session changed.
     pub fn changes(&self) -> u64 {
-        self.connection.status().last_change.rows_affected()
+        self.connection.status().last_change.map_or(0, |last| last.rows_affected())
     }
 
     /// The total number of rows that this session has changed.

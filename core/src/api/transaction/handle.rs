@@ -316,7 +316,7 @@ impl Transaction {
         }
         let position = self.connection.node().position();
         self.connection
-            .call(move |state, limits| {
+            .end(move |state, limits| {
                 state.check()?;
                 let committed =
                     if state.transaction().is_some() { state.commit(limits) } else { Ok(position) };
@@ -338,7 +338,7 @@ impl Transaction {
             state.abort(over());
             Ok(())
         };
-        _ = self.connection.call(roll_back).await;
+        _ = self.connection.end(roll_back).await;
     }
 
     /// The index that [`Transaction::commit`] returned, or `None` before then. Useful on a clone
@@ -393,11 +393,12 @@ fn end_savepoint(state: &mut State, number: Option<u64>, keep: bool) -> Result<(
 }
 
 fn only_read(statement: Statement) -> Result<Statement> {
-    if is_definition(&statement.sql) || Verb::of(&statement.sql) == Verb::Change {
-        Err(write_in_query())
-    } else {
-        Ok(statement)
-    }
+    let writes = match Verb::of(&statement.sql) {
+        Verb::Read => false,
+        Verb::Change => true,
+        Verb::Other => is_definition(&statement.sql),
+    };
+    if writes { Err(write_in_query()) } else { Ok(statement) }
 }
 
 fn over() -> Error {
