@@ -40,6 +40,12 @@ pub fn databases(node: &NativeNode, cancel: Cancel<'_>) -> Call<Vec<String>> {
 }
 
 #[napi]
+pub fn has_database(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<bool> {
+    let node = node.node.clone();
+    Call::abandoned(cancel, async move { node.has_database(&name).await })
+}
+
+#[napi]
 pub fn drop_database(node: &NativeNode, name: String, cancel: Cancel<'_>) -> Call<()> {
     let node = node.node.clone();
     Call::detached(cancel, async move { node.drop_database(&name).await })

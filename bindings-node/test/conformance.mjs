@@ -340,6 +340,7 @@ const DATABASE_ACTIONS = {
   async list({ node, prefix }) {
     return (await node.databases()).filter((name) => name.startsWith(prefix)).map((name) => [name]);
   },
+  has: async ({ node, name }) => [[BigInt(await node.hasDatabase(name))]],
   drop: ({ node, name }) => node.dropDatabase(name),
 };
 

@@ -57,6 +57,18 @@ fn databases(py: Python<'_>, node: &NativeNode) -> PyResult<Operation> {
 
 #[cfg_attr(false, returns = "Any")]
 #[pyfunction]
+fn has_database(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    Operation::start_inline(
+        py,
+        &call,
+        async move { node.has_database(&name).await.map(Success::new) },
+    )
+}
+
+#[cfg_attr(false, returns = "Any")]
+#[pyfunction]
 fn drop_database(py: Python<'_>, node: &NativeNode, name: Any<'_, '_>) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     let name = convert::required_text("name", name)?;
@@ -304,6 +316,7 @@ pub(crate) fn add_verbs(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(feeds, module)?)?;
     module.add_function(wrap_pyfunction!(flush, module)?)?;
     module.add_function(wrap_pyfunction!(databases, module)?)?;
+    module.add_function(wrap_pyfunction!(has_database, module)?)?;
     module.add_function(wrap_pyfunction!(drop_database, module)?)?;
     module.add_function(wrap_pyfunction!(suspend, module)?)?;
     module.add_function(wrap_pyfunction!(resume, module)?)?;

@@ -74,6 +74,8 @@ class Handles(ExitStack):
                 rows = [(count, *(now.database for now in seen))]
             case "list":
                 rows = [(name,) for name in self.node.databases() if name.startswith(self.prefix)]
+            case "has":
+                rows = [(int(self.node.has_database(self.database)),)]
             case "drop":
                 self.node.drop_database(self.database)
         return case_format.difference(step.outcomes[0], [], rows, 0, 0)

@@ -108,6 +108,7 @@ def test_a_device_has_only_the_databases_of_its_token(member: Node, tmp_path: Pa
     token = member.issue_token("phone", "write", databases=[ann.name])
     with quorumlite.open(tmp_path / "phone", **dial(member, token)) as device:
         assert device.databases() == ["users/ann"]
+        assert [*filter(device.has_database, member.databases())] == ["users/ann"]
         write_elsewhere(f"{MARKER}-after")
         ann.execute("INSERT INTO t VALUES ('server')")
         device.execute("INSERT INTO t VALUES ('direct')")

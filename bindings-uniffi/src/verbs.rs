@@ -37,6 +37,11 @@ impl NativeNode {
         cancellable(async move { node.databases().await }).await
     }
 
+    pub async fn has_database(&self, name: String) -> Result<bool> {
+        let node = self.node.clone();
+        cancellable(async move { node.has_database(&name).await }).await
+    }
+
     pub async fn drop_database(&self, name: String) -> Result<()> {
         let node = self.node.clone();
         detachable(async move { node.drop_database(&name).await }).await

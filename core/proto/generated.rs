@@ -260,7 +260,7 @@ pub struct OutboxRecords {
 pub struct SubscriptionCall {
     #[prost(
         oneof = "subscription_call::Call",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
     )]
     pub call: ::core::option::Option<subscription_call::Call>,
 }
@@ -308,6 +308,9 @@ pub mod subscription_call {
         /// Answered with the `number` of unacknowledged records.
         #[prost(message, tag = "14")]
         FeedLag(super::FeedLag),
+        /// Answered with the `number` 1 if there is a database of exactly this name, and otherwise 0.
+        #[prost(string, tag = "15")]
+        HasDatabase(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -539,10 +542,7 @@ pub mod admin_call {
 /// A call that changes the node or its cluster, and is answered with no body.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdminCommand {
-    #[prost(
-        oneof = "admin_command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
-    )]
+    #[prost(oneof = "admin_command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub command: ::core::option::Option<admin_command::Command>,
 }
 /// Nested message and enum types in `AdminCommand`.

@@ -38,7 +38,7 @@ VERBS = (
 )
 FEED_ACTIONS = {"create", "drop", "list", "open", "next", "idle", "ack", "ack_statement"}
 TOKEN_ACTIONS = {"issue_read", "issue_write", "revoke", "list", "write"}
-DATABASE_ACTIONS = {"create", "migrate", "list", "drop"}
+DATABASE_ACTIONS = {"create", "migrate", "list", "has", "drop"}
 RUNNERS = {"sqlite3", "python", "rust", "node", "kotlin", "swift"}
 
 

@@ -139,7 +139,8 @@ class Verb:
     @property
     def is_read(self) -> bool:
         """Cancellation stops a read. Any other verb runs to completion."""
-        return bool(self.result and (self.result.repeated or self.result.optional))
+        result = self.result
+        return bool(result and (result.repeated or result.optional or result.kind == "bool"))
 
     @property
     def returns_struct(self) -> bool:
@@ -244,7 +245,7 @@ def is_verb(method: rust_syntax.Function) -> bool:
         return False
     value = outcome.unwrap("Result").unwrap("Vec", "Option")
     arguments = {str(rust) for rust in method.parameters.values()}
-    return str(value) in ("()", "String", *OUTPUT_FILES) and arguments <= ARGUMENTS
+    return str(value) in ("()", "bool", "String", *OUTPUT_FILES) and arguments <= ARGUMENTS
 
 
 def read_verb(method: rust_syntax.Function) -> Verb:

@@ -41,6 +41,7 @@ export interface Native {
   feeds(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<FeedInfo>>;
   flush(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
   databases(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<string>>;
+  hasDatabase(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<boolean>;
   dropDatabase(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
   suspend(node: NativeNode, cancel: Cancellation | undefined): Pending<void>;
   resume(node: NativeNode, cancel: Cancellation | undefined): Pending<void>;

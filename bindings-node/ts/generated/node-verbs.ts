@@ -23,6 +23,18 @@ export class NodeVerbs extends Database {
   }
 
   /**
+   * Whether `Node.databases` would include `name`, which is not a pattern. The answer is as
+   * fresh as that list, but takes no longer on a node with many databases.
+   *
+   * @throws {@link QuorumliteError} As `Database.query`.
+   */
+  async hasDatabase(name: string, options?: types.SignalOptions): Promise<boolean> {
+    const o = check.options(options, "hasDatabase", ['signal']);
+    const given = [contextOf(this).native, check.text(name, "name"), ] as const;
+    return call(check.signal(o.signal), (cancel) => native.hasDatabase(...given, cancel));
+  }
+
+  /**
    * Deletes the database `name` on all nodes and devices, with its feeds and idempotency keys.
    * Tokens that name it lose that name, so they do not cover a later database that has it.
    *

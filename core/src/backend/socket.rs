@@ -167,7 +167,8 @@ async fn subscription(
         | Call::FindFeed(_)
         | Call::Supervise(_)
         | Call::CheckKey(_)
-        | Call::Databases(_) => None,
+        | Call::Databases(_)
+        | Call::HasDatabase(_) => None,
     };
     let waits_for_lock = matches!(call, Call::WaitUntilFree(_));
     let answer =

@@ -48,6 +48,11 @@ async fn a_wrong_name_or_migration_creates_nothing() {
     }
     for node in &cluster.nodes {
         assert_eq!(node.databases().await.unwrap(), ["main", "a"]);
+        assert!(node.has_database("main").await.unwrap());
+        assert!(node.has_database("a").await.unwrap());
+        for name in ["b", "../b", "A", "*", "a*", ""] {
+            assert!(!node.has_database(name).await.unwrap(), "{name}");
+        }
     }
     cluster.close().await;
 }

@@ -169,3 +169,23 @@ async fn a_temporary_feed_survives_a_handover() {
     assert_eq!(node.feeds().await.unwrap()[0].name, feed.name);
     node.close().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_knows_whether_a_database_exists() {
+    let dir = tempfile::tempdir().unwrap();
+    let _owner = Child::open(dir.path());
+    let node = attach(dir.path()).await;
+    let other = attach(dir.path()).await;
+    assert!(node.has_database("main").await.unwrap());
+    assert!(!node.has_database("users/ann").await.unwrap());
+
+    other.create_database("users/ann", None).await.unwrap();
+    assert!(node.has_database("users/ann").await.unwrap());
+    assert!(!node.has_database("users/*").await.unwrap());
+
+    other.drop_database("users/ann").await.unwrap();
+    assert!(!node.has_database("users/ann").await.unwrap());
+
+    node.close().await.unwrap();
+    assert_eq!(node.has_database("main").await.unwrap_err().code().as_str(), "CLOSED");
+}

@@ -343,6 +343,8 @@ def test_nothing_else_reaches_the_database_of_the_files(single: Member, tmp_path
 
     with quorumlite.open(single.node) as node:
         assert node.databases() == ["main", "app.db"]
+        assert node.has_database("app.db")
+        assert not node.has_database(name)
         for call in (node.database, node.drop_database, node.create_database):
             with pytest.raises(quorumlite.ConfigError):
                 call(name)

@@ -75,6 +75,16 @@ class AsyncNodeVerbs(Handle[_quorumlite.NativeNode]):
         result = await run(_quorumlite.databases, self._native)
         return cast("list[str]", result)
 
+    async def has_database(self, name: str) -> bool:
+        """Whether ``Node.databases`` would include ``name``, which is not a pattern. The answer is as
+        fresh as that list, but takes no longer on a node with many databases.
+
+        Raises:
+            Error: As ``Database.query``.
+        """
+        result = await run(_quorumlite.has_database, self._native, name)
+        return cast("bool", result)
+
     async def drop_database(self, name: str) -> None:
         """Deletes the database ``name`` on all nodes and devices, with its feeds and idempotency
         keys. Tokens that name it lose that name, so they do not cover a later database that has

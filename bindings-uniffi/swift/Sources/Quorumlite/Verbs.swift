@@ -404,6 +404,14 @@ extension Node {
         try await detachable({ [native] in try await native.databases() })
     }
 
+    /// Whether `Node.databases` would include `name`, which is not a pattern. The answer is as
+    /// fresh as that list, but takes no longer on a node with many databases.
+    ///
+    /// - Throws: As `Database.query`.
+    public func hasDatabase(_ name: String) async throws -> Bool {
+        try await detachable({ [native] in try await native.hasDatabase(name: name) })
+    }
+
     /// Deletes the database `name` on all nodes and devices, with its feeds and idempotency
     /// keys. Tokens that name it lose that name, so they do not cover a later database that has
     /// it.

@@ -90,6 +90,9 @@ final class Handles {
             rows = try await node.databases().filter { $0.hasPrefix(step.prefix) }.map {
                 [.text($0)]
             }
+        case "has":
+            let exists = try await node.hasDatabase(step.database)
+            rows = [[.integer(exists ? 1 : 0)]]
         case "drop":
             try await node.dropDatabase(step.database)
         default:

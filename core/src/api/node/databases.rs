@@ -7,8 +7,9 @@ use quorumlite_pages::{MAIN, names};
 
 use super::Node;
 use crate::api::database::Database;
-use crate::ipc::protocol::DropDatabase;
 use crate::ipc::protocol::admin_command::Command;
+use crate::ipc::protocol::subscription_call::Call;
+use crate::ipc::protocol::{DropDatabase, body_of};
 
 impl Node {
     /// The names of the node's databases: first `main`, and then the others, sorted. A device has
@@ -26,6 +27,28 @@ impl Node {
             }
             Ok(all)
         })
+    }
+
+    /// Whether [`Node::databases`] would include `name`, which is not a pattern. The answer is as
+    /// fresh as that list, but takes no longer on a node with many databases.
+    ///
+    /// # Errors
+    /// As [`Database::query`].
+    pub fn has_database(&self, name: &str) -> impl Future<Output = Result<bool>> + Send {
+        let name = name.to_owned();
+        boxed(async move {
+            self.backend.catch_up_at(None).await?;
+            if name == MAIN && !self.backend.sql().has_token {
+                return Ok(true);
+            }
+            self.is_stored(&name).await
+        })
+    }
+
+    /// Whether this replica has the database `name` now. It needs no leader.
+    async fn is_stored(&self, name: &str) -> Result<bool> {
+        let answer = self.backend.ask(Call::HasDatabase(name.to_owned()).into()).await?;
+        Ok(body_of!(Number, answer)? != 0)
     }
 
     /// The names of the databases that this replica has now, sorted. It needs no leader, and
@@ -61,11 +84,8 @@ impl Node {
 
     pub(crate) async fn check_exists(&self, name: &str) -> Result<()> {
         self.backend.check_open()?;
-        let is_known = async || {
-            self.select_databases(name).await.map(|all| all.iter().any(|known| known == name))
-        };
         // A known name must work without a leader, as reads at `none` do.
-        if name == MAIN || is_known().await? {
+        if name == MAIN || self.is_stored(name).await? {
             return Ok(());
         }
         // Another node may have created it a moment ago.
@@ -82,7 +102,7 @@ impl Node {
                 names::unknown(name)
             }
         };
-        is_known().await?.then_some(()).ok_or_else(unknown)
+        self.is_stored(name).await?.then_some(()).ok_or_else(unknown)
     }
 
     /// Deletes the database `name` on all nodes and devices, with its feeds and idempotency keys.

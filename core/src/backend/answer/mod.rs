@@ -13,6 +13,7 @@ use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::Result;
 use quorumlite_cluster::codec::malformed;
+use quorumlite_pages::FILES_DATABASE;
 use quorumlite_system::Key;
 
 use self::feeds::FeedReader;
@@ -85,6 +86,14 @@ async fn subscription(
             let newest = catalog.iter().map(|(_, state)| state.index).max();
             backend.advance_to(newest.unwrap_or(0));
             Some(Body::Names(Names { names: catalog.into_iter().map(|(name, _)| name).collect() }))
+        }
+        Call::HasDatabase(name) => {
+            let state = node.core()?.consensus.store().state(&name);
+            let exists = state.exists() && name != FILES_DATABASE;
+            if exists {
+                backend.advance_to(state.index);
+            }
+            Some(Body::Number(exists.into()))
         }
         Call::Feeds(_) => {
             backend.catch_up_at(None).await?;

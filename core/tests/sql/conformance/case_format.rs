@@ -74,6 +74,7 @@ pub enum DatabaseAction {
     Create,
     Migrate,
     List,
+    Has,
     Drop,
 }
 

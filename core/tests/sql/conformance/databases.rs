@@ -38,6 +38,9 @@ pub async fn manage(
             let names = node.databases().await?.into_iter();
             names.filter(|name| name.starts_with(prefix)).map(|name| vec![name.into()]).collect()
         }
+        DatabaseAction::Has => {
+            vec![vec![Value::Integer(node.has_database(&name(prefix)).await?.into())]]
+        }
         DatabaseAction::Drop => node.drop_database(&name(prefix)).await.map(|()| Vec::new())?,
     }))
 }

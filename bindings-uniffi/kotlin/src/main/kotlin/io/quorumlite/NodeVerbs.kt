@@ -19,6 +19,17 @@ public abstract class NodeVerbs internal constructor(node: NativeNode) : Databas
     }
 
     /**
+     * Whether `Node.databases` would include `name`, which is not a pattern. The answer is as
+     * fresh as that list, but takes no longer on a node with many databases.
+     *
+     * @throws QuorumliteException As `Database.query`.
+     */
+    public suspend fun hasDatabase(name: String): Boolean {
+        val _name = text(name, "name")
+        return call { it.hasDatabase(_name) }
+    }
+
+    /**
      * Deletes the database `name` on all nodes and devices, with its feeds and idempotency
      * keys. Tokens that name it lose that name, so they do not cover a later database that has
      * it.

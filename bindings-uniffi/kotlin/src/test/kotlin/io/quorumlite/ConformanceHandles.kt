@@ -101,6 +101,7 @@ internal class Handles(private val node: Node) : AutoCloseable {
                 rows.add(listOf<Any?>(migrated.toLong()) + finished)
             }
             "list" -> node.databases().filter { it.startsWith(step.prefix) }.forEach { rows.add(listOf(it)) }
+            "has" -> rows.add(listOf(if (node.hasDatabase(step.tenant)) 1L else 0L))
             "drop" -> node.dropDatabase(step.tenant)
             else -> error("unknown database action $action")
         }

@@ -24,6 +24,14 @@ public class AsyncNode(private val node: Node) : AsyncDatabase(node), AutoClosea
         calls.promise { node.databases() }
 
     /**
+     * Whether `Node.databases` would include `name`, which is not a pattern. The answer is as
+     * fresh as that list, but takes no longer on a node with many databases. See
+     * [Node.hasDatabase].
+     */
+    public fun hasDatabase(name: String): CompletableFuture<Boolean> =
+        calls.promise { node.hasDatabase(name) }
+
+    /**
      * Deletes the database `name` on all nodes and devices, with its feeds and idempotency
      * keys. Tokens that name it lose that name, so they do not cover a later database that has
      * it. See [Node.dropDatabase].
