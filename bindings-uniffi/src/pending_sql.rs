@@ -57,7 +57,7 @@ impl PendingSql {
         (&mut *task).await.map_err(|_| NativeError::panic())?
     }
 
-    /// Stops the call, unless it is a database's write or a commit.
+    /// Stops the call, unless it is a database's write or the end of a transaction.
     pub fn cancel(&self) {
         if let Some(task) = &self.stop {
             task.abort();

@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
+use quorumlite::Transaction;
 use quorumlite_ffi::{Executed, SqlHandle};
 
 use crate::error::NativeError;
@@ -35,6 +36,8 @@ pub enum SqlCall {
     ExecuteMany { sql: String, rows: Vec<Params>, options: WriteOptions },
     /// Replies `Executed`, with no result.
     CommitTransaction,
+    /// Replies `Executed`, with no result. It does nothing if the transaction has ended.
+    RollBackTransaction,
 }
 
 /// The result of a [`SqlCall`].
@@ -48,7 +51,8 @@ pub enum SqlReply {
 /// A [`SqlCall`] that has not finished.
 pub(crate) struct Call {
     pub(crate) work: Pin<Box<dyn Future<Output = Result<SqlReply>> + Send>>,
-    /// Whether it stops when its caller is cancelled. A database's write and a commit continue.
+    /// Whether it stops when its caller is cancelled. A database's write and the end of a
+    /// transaction continue.
     pub(crate) is_stoppable: bool,
 }
 
@@ -58,7 +62,7 @@ impl Call {
         let target = Target::find(key)?;
         let is_stoppable = match call {
             SqlCall::Query { .. } | SqlCall::QueryStream { .. } => true,
-            SqlCall::CommitTransaction => false,
+            SqlCall::CommitTransaction | SqlCall::RollBackTransaction => false,
             _ => !matches!(target.sql, SqlHandle::Database(_)),
         };
         Ok(Call { work: Box::pin(run(target, call)), is_stoppable })
@@ -98,12 +102,20 @@ async fn run(target: Arc<Target>, call: SqlCall) -> Result<SqlReply> {
             vec![handle.execute_many(sql, rows, options.try_into()?).await?]
         }
         SqlCall::CommitTransaction => {
-            let SqlHandle::Transaction(tx) = handle else {
-                return Err(NativeError::invalid_request());
-            };
-            Box::pin(tx.commit()).await?;
+            Box::pin(transaction(handle)?.commit()).await?;
+            Vec::new()
+        }
+        SqlCall::RollBackTransaction => {
+            Box::pin(transaction(handle)?.rollback()).await;
             Vec::new()
         }
     };
     Ok(SqlReply::Executed { results: results.into_iter().map(Into::into).collect() })
+}
+
+fn transaction(handle: &SqlHandle) -> Result<&Transaction> {
+    match handle {
+        SqlHandle::Transaction(tx) => Ok(tx),
+        _ => Err(NativeError::invalid_request()),
+    }
 }

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use crate::direct::{DirectReply, DirectRequest, dispatch};
 use crate::operation::detachable;
 use crate::{
     Cancellation, Config, Consistency, NativeError, NativeNode, Params, ReadOptions, Role, Rows,
@@ -169,6 +170,24 @@ fn a_malformed_direct_call_is_an_error() {
     for request in [&[][..], &[0, 0, 0, 99], &[0, 0, 0, 1, 0, 0, 0, 1, 127, 255, 255, 255]] {
         assert_eq!(crate::direct::exchange(0, request)[0], 1);
     }
+}
+
+#[test]
+fn a_transaction_that_began_directly_commits_or_rolls_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = open(config(dir.path())).unwrap().unwrap();
+    finish(start(&node, write("CREATE TABLE t(a)")));
+    for (end, rows) in [(SqlCall::RollBackTransaction, 0), (SqlCall::CommitTransaction, 1)] {
+        let begin = DirectRequest::Begin { options: Default::default() };
+        let begun = dispatch(node.clone().sql_key(), begin).unwrap();
+        let DirectReply::Begun { transaction, key, .. } = begun else { panic!("another reply") };
+        for call in [write("INSERT INTO t VALUES (1)"), end, SqlCall::RollBackTransaction] {
+            finish(start_sql(key, call).unwrap());
+        }
+        assert_eq!(transaction.index().is_some(), rows == 1);
+        assert_eq!(count(&node), single("count(*)", Value::Integer { value: rows }));
+    }
+    wait(node.shutdown()).unwrap();
 }
 
 #[test]

@@ -17,11 +17,11 @@ use crate::targets::Registration;
 pub struct NativeAttempts {
     attempts: Arc<Attempts>,
     /// Keeps the node open: this may be its last reference.
-    _node: Arc<NativeNode>,
+    _node: Arc<dyn Send + Sync>,
 }
 
 impl NativeAttempts {
-    pub(crate) fn new(attempts: Attempts, node: Arc<NativeNode>) -> Arc<Self> {
+    pub(crate) fn new(attempts: Attempts, node: Arc<dyn Send + Sync>) -> Arc<Self> {
         Arc::new(NativeAttempts { attempts: Arc::new(attempts), _node: node })
     }
 }
@@ -80,16 +80,6 @@ impl NativeTransaction {
     /// The log index of its commit, once it has committed.
     pub fn index(&self) -> Option<u64> {
         self.tx.index()
-    }
-
-    /// Rolls back. A no-op if the transaction has ended.
-    pub async fn rollback(&self) -> Result<()> {
-        let tx = self.tx.clone();
-        detachable(async move {
-            tx.rollback().await;
-            Ok(())
-        })
-        .await
     }
 }
 

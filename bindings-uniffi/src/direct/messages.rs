@@ -7,8 +7,10 @@ use std::sync::Arc;
 use quorumlite::StatementInfo;
 
 use super::blocking::NativeCursor;
+use crate::generated::TransactionOptions;
 use crate::rows::Rows;
 use crate::sql::{SqlCall, SqlReply};
+use crate::transaction::{NativeAttempts, NativeTransaction};
 use crate::value::Statement;
 
 /// A direct call.
@@ -16,7 +18,7 @@ use crate::value::Statement;
 pub enum DirectRequest {
     /// Starts a call: `Finished`, or `Pending` with its ID.
     Start { call: SqlCall },
-    /// Cancels a pending call, unless it is a database's write or a commit: `Done`.
+    /// Cancels a pending call, unless it is a database's write or the end of a transaction: `Done`.
     Cancel { id: u64 },
     /// Blocks until a pending call completes: its ID as `Counted`.
     NextCompleted,
@@ -28,6 +30,8 @@ pub enum DirectRequest {
     Execute { statement: Statement },
     /// Compiles a statement of a connection, and blocks: `Described`.
     Describe { sql: String },
+    /// Begins the first attempt of a database's transaction: `Begun`.
+    Begin { options: TransactionOptions },
 }
 
 /// A part of a session's state. Each is read separately, because reading one can cause a conflict.
@@ -61,5 +65,11 @@ pub enum DirectReply {
     },
     Counted {
         count: i64,
+    },
+    /// `key` is that of `transaction`, for SQL calls.
+    Begun {
+        attempts: Arc<NativeAttempts>,
+        transaction: Arc<NativeTransaction>,
+        key: u64,
     },
 }

@@ -8,20 +8,23 @@ mod messages;
 mod pending;
 
 use std::panic::catch_unwind;
+use std::sync::Weak;
 
 pub use blocking::NativeCursor;
 pub use messages::{DirectReply, DirectRequest, SessionCounter};
-use quorumlite::Session;
 use quorumlite::driver::setting_changed_by;
+use quorumlite::{Error, Session};
 use quorumlite_ffi::SqlHandle;
 use uniffi::{Lift, Lower};
 
 use crate::UniFfiTag;
 
 use crate::error::NativeError;
+use crate::generated::TransactionOptions;
 use crate::operation::{Result, block_on};
 use crate::sql::Call;
 use crate::targets::Target;
+use crate::transaction::NativeAttempts;
 
 /// Answers a serialized [`DirectRequest`] for the target `key`. The answer is 0 and a
 /// [`DirectReply`], or 1 and a [`NativeError`]. Never unwinds.
@@ -43,7 +46,7 @@ fn encode(reply: Result<DirectReply>) -> Vec<u8> {
     out
 }
 
-fn dispatch(key: u64, request: DirectRequest) -> Result<DirectReply> {
+pub(crate) fn dispatch(key: u64, request: DirectRequest) -> Result<DirectReply> {
     match request {
         DirectRequest::Start { call } => pending::start(Call::new(key, call)?),
         DirectRequest::Cancel { id } => {
@@ -63,7 +66,20 @@ fn dispatch(key: u64, request: DirectRequest) -> Result<DirectReply> {
             Ok(DirectReply::Counted { count: pending::next_completed().cast_signed() })
         }
         DirectRequest::TakeCompleted => pending::take_completed(),
+        DirectRequest::Begin { options } => begin(key, options),
     }
+}
+
+fn begin(key: u64, options: TransactionOptions) -> Result<DirectReply> {
+    let target = Target::find(key)?;
+    let SqlHandle::Database(database) = &target.sql else {
+        return Err(NativeError::invalid_request());
+    };
+    let node = target.node.as_ref().and_then(Weak::upgrade).ok_or_else(Error::closed)?;
+    let attempts = NativeAttempts::new(database.attempts(options.try_into()?), node);
+    let transaction = attempts.begin()?;
+    let key = transaction.sql_key();
+    Ok(DirectReply::Begun { attempts, transaction, key })
 }
 
 fn on_session(key: u64, call: impl FnOnce(&Session) -> Result<DirectReply>) -> Result<DirectReply> {

@@ -6,11 +6,13 @@ final class SqlHandle: Sendable {
     private let key: UInt64
     // The key is valid only while this is alive.
     private let native: any Sendable
+    private let database: NativeNode?
     private let tracer: Tracer
 
     init(key: UInt64, of native: any Sendable, _ tracer: Tracer) {
         self.key = key
         self.native = native
+        database = native as? NativeNode
         self.tracer = tracer
     }
 
@@ -54,10 +56,15 @@ final class SqlHandle: Sendable {
         _ = try await write("COMMIT", .commitTransaction)
     }
 
+    /// Does nothing if the transaction has ended.
+    func rollBack() async throws {
+        _ = try await send(.rollBackTransaction)
+    }
+
     private func write(_ sql: @autoclosure () -> String, _ call: SqlCall) async throws -> [Written]
     {
         let reply: SqlReply = try await tracer.run(sql()) {
-            if let database = native as? NativeNode { try checkWrite(database) }
+            if let database { try checkWrite(database) }
             return try await send(call)
         }
         guard case .executed(let results) = reply else { preconditionFailure(mismatch) }

@@ -168,14 +168,14 @@ func runTransaction<T: Sendable>(
         } catch {
             throw QuorumliteError(any: error)
         }
+        let transaction = Transaction(attempt, hook)
         do {
-            let transaction = Transaction(attempt, hook)
             let result = try await within(transaction, body)
             try await transaction.sqlHandle.commit()
             return result
         } catch {
             // Runs even after cancellation. A no-op if the commit has ended the transaction.
-            _ = await Task { try? await attempt.rollback() }.value
+            _ = await Task { try? await transaction.sqlHandle.rollBack() }.value
             guard case QuorumliteError.conflict(_) = error,
                 try await detachable({ try await attempts.prepareRetry(last: attempt) })
             else { throw error }

@@ -221,8 +221,10 @@ public open class Database internal constructor(internal val native: NativeNode,
      * @throws QuorumliteException.AlreadyCommitted if a transaction with this `key` has already committed.
      */
     internal override suspend fun <T> transaction(options: TransactionOptions, work: suspend (Transaction) -> T): T {
-        val handle = if (options.readOnly == true) open() else openForWrite()
-        return runTransaction(mapErrors { handle.attempts(options) }, tracer, work)
+        val handle = open()
+        // One that only reads may never suspend, and its own calls are too few to yield.
+        if (options.readOnly == true) sqlHandle.direct.cooperate() else checkEnclosing(handle)
+        return runTransaction(sqlHandle.begin(options), tracer, work)
     }
 
     /**

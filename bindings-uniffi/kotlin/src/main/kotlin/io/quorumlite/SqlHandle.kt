@@ -1,9 +1,12 @@
 package io.quorumlite
 
+import io.quorumlite.ffi.DirectReply
+import io.quorumlite.ffi.DirectRequest
 import io.quorumlite.ffi.NativeNode
 import io.quorumlite.ffi.ReadOptions
 import io.quorumlite.ffi.SqlCall
 import io.quorumlite.ffi.SqlReply
+import io.quorumlite.ffi.TransactionOptions
 import io.quorumlite.ffi.WriteOptions
 import io.quorumlite.ffi.Written
 import kotlinx.coroutines.flow.Flow
@@ -56,8 +59,15 @@ internal class SqlHandle(key: ULong, native: Any, private val tracer: Tracer, pr
         return tracer.trace({ sql }) { write(call, convert).single() }
     }
 
+    fun begin(options: TransactionOptions): DirectReply.Begun = direct.call(DirectRequest.Begin(options)) as DirectReply.Begun
+
     suspend fun commit() {
         tracer.trace({ "COMMIT" }) { direct.await(SqlCall.CommitTransaction) {} }
+    }
+
+    /** Does nothing if the transaction has ended. */
+    suspend fun rollBack() {
+        direct.await(SqlCall.RollBackTransaction) {}
     }
 
     private suspend fun <R> write(call: SqlCall, convert: (Written) -> R): List<R> {

@@ -1,6 +1,6 @@
 package io.quorumlite
 
-import io.quorumlite.ffi.NativeAttempts
+import io.quorumlite.ffi.DirectReply
 import io.quorumlite.ffi.NativeTransaction
 import io.quorumlite.ffi.NativeTransactionResult
 import kotlinx.coroutines.NonCancellable
@@ -14,8 +14,11 @@ import kotlinx.coroutines.withContext
  * visible only to itself until it commits. After a failed statement it continues as in SQLite.
  * Cancelling a statement aborts the transaction.
  */
-public class Transaction internal constructor(private val native: NativeTransaction, private val tracer: Tracer) {
-    internal val sqlHandle = SqlHandle(native.sqlKey(), native, tracer)
+public class Transaction internal constructor(
+    private val native: NativeTransaction,
+    private val tracer: Tracer,
+    internal val sqlHandle: SqlHandle = SqlHandle(native.sqlKey(), native, tracer),
+) {
 
     /** The name of its database. */
     public val database: String get() = tracer.database
@@ -184,23 +187,27 @@ public class TransactionResult internal constructor(
     public val rows: Rows get() = result.rows
 }
 
-/** Runs [work] in a transaction and commits, retrying conflicts as [attempts] allows. */
+/** Runs [work] in a transaction and commits, retrying conflicts as the attempts of [begun] allow. */
 internal suspend fun <T> runTransaction(
-    attempts: NativeAttempts,
+    begun: DirectReply.Begun,
     tracer: Tracer,
     work: suspend (Transaction) -> T,
 ): T {
+    val attempts = begun.attempts
+    var attempt = begun.transaction
+    var key = begun.key
     while (true) {
-        val attempt = mapErrors { attempts.begin() }
+        val transaction = Transaction(attempt, tracer, SqlHandle(key, attempt, tracer))
         try {
-            val transaction = Transaction(attempt, tracer)
             val result = within(attempt) { work(transaction) }
             transaction.sqlHandle.commit()
             return result
         } catch (e: Throwable) {
             // A no-op if the commit has ended the transaction.
-            withContext(NonCancellable) { detachable { attempt.rollback() } }
+            withContext(NonCancellable) { transaction.sqlHandle.rollBack() }
             if (e !is QuorumliteException.Conflict || !detachable { attempts.prepareRetry(attempt) }) throw e
         }
+        attempt = mapErrors { attempts.begin() }
+        key = attempt.sqlKey()
     }
 }

@@ -28,6 +28,18 @@ internal class DirectTest {
     }
 
     @Test
+    fun `a loop of read-only transactions shares its thread`(@TempDir dir: Path) = test {
+        standalone(dir) { node ->
+            var count = 0
+            val loop = launch(start = CoroutineStart.UNDISPATCHED) {
+                while (++count < 1000) node.transaction<Unit>(readOnly = true) { }
+            }
+            assertTrue(count < 1000, "$count")
+            loop.cancelAndJoin()
+        }
+    }
+
+    @Test
     fun `an unconfined caller may block on another call`(@TempDir dir: Path) = test {
         standalone(dir) { node ->
             withContext(Dispatchers.Unconfined) {
