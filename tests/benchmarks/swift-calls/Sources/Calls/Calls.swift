@@ -97,8 +97,8 @@ func timeTransactions(_ node: Node, _ db: OpaquePointer?) async throws {
 
     let theirReads = await time(rows: 3) { id in
         var all = items(begin)
-        for each in [id, id / 2, id / 3] {
-            sqlite3_bind_int64(reading, 1, each)
+        for key in [id, id / 2, id / 3] {
+            sqlite3_bind_int64(reading, 1, key)
             all += items(reading)
         }
         return all + items(commit)
@@ -106,11 +106,28 @@ func timeTransactions(_ node: Node, _ db: OpaquePointer?) async throws {
     let ourReads = try await time(rows: 3) { id in
         try await node.transaction(readOnly: true) { tx -> [Item] in
             var all: [Item] = []
-            for each in [id, id / 2, id / 3] { all += try items(await tx.query(point, [each])) }
+            for key in [id, id / 2, id / 3] { all += try items(await tx.query(point, [key])) }
             return all
         }
     }
     report("a read-only transaction of three queries", theirReads, ourReads)
+}
+
+/// Call it last, because it adds the VFS to the system's SQLite.
+func timeWriteBesideDriver(_ node: Node) async throws {
+    let file = try DatabaseFile(node)
+    var db: OpaquePointer?
+    precondition(sqlite3_open(file.path, &db) == 0)
+    try file.prepare(db)
+    let updating = prepare(db, update)
+    let theirs = await time(rows: 0) { id in
+        sqlite3_bind_int64(updating, 1, id)
+        return items(updating)
+    }
+    sqlite3_finalize(updating)
+    precondition(sqlite3_close(db) == 0)
+    let ours = try await time(rows: 0) { try items(await node.execute(update, [$0]).rows) }
+    report("write, beside SQLite's commit through Quorumlite", theirs, ours)
 }
 
 func run(in dir: String) async throws {
@@ -139,6 +156,7 @@ func run(in dir: String) async throws {
         report(label, theirs, try await time(rows: rows, call))
     }
     try await timeTransactions(node, db)
+    try await timeWriteBesideDriver(node)
     try await node.shutdown()
 }
 
