@@ -52,6 +52,8 @@ async fn status_and_events_follow_the_owner() {
     let orphaned = || async { node.status().ok().filter(|status| status.not_serving.is_some()) };
     let orphaned = eventually("no owner", orphaned).await;
     assert_eq!(orphaned.problem(ProblemCode::NotServing), orphaned.not_serving);
+    let not_serving = format!("quorumlite_serving{{node=\"{}\"}} 0\n", status.node_id);
+    assert!(node.metrics_text().unwrap().contains(&not_serving));
     let second = Child::open(dir.path());
     assert_eq!(next_leader(&events).await.node_id, Some(status.node_id));
     eventually("the new owner's status", || async {
