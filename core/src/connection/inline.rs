@@ -39,7 +39,7 @@ impl State {
         }
         let result =
             self.without_blocking(|state| state.run_if_short(statement, is_change, limits));
-        // Only the repair of a damaged page would have had to wait, and that costs the snapshot.
+        // Only the repair of a damaged page would have had to wait, and that rolls a write back.
         let result = result?.map_err(|error| match error.code() {
             ErrorCode::SQLITE_BUSY => self.lose_snapshot(),
             _ => error,
@@ -51,11 +51,9 @@ impl State {
         Some(result)
     }
 
-    /// Whether a commit or a rollback needs nothing from the node. The last reader of an
-    /// application's own file may have to complete that.
-    pub(super) fn may_end_inline(&self) -> bool {
-        let sql = self.node.sql();
-        self.only_reads() && !sql.pool.mount().places().has_place(&sql.database)
+    /// Whether a commit or a rollback needs nothing from the node.
+    pub(super) fn may_end_inline(&mut self) -> bool {
+        self.only_reads() && self.opened().is_none_or(|open| open.native().ends_reads_alone())
     }
 
     /// Runs `work`, in which the connection fails where it would wait for the node.
@@ -107,7 +105,10 @@ impl State {
         let patience = Patience::Until(env::now());
         let admission = sql.pool.admit_transaction(&sql.database, sql.origin, patience);
         self.descriptors = Some(admission.now_or_never()?.ok()?);
-        let pooled = sql.pool.try_take(&sql.database, sql.origin)?;
+        let mut pooled = sql.pool.try_take(&sql.database, sql.origin)?;
+        if !pooled.native().ends_reads_alone() {
+            return None;
+        }
         self.adopt(Source::Pooled(pooled.into()), sql.settings).ok()
     }
 
@@ -120,10 +121,16 @@ impl State {
         if !self.allows_inline(statement) {
             return None;
         }
-        match (self.opened()?.length(statement, &limits), is_change) {
-            (Length::Short, true) => Some(self.run(statement.clone(), &limits)),
-            (Length::Short | Length::Long, false) => self.try_query(statement, limits),
-            _ => None,
+        if is_change {
+            let is_short = self.opened()?.length(statement, &limits) == Length::Short;
+            return is_short.then(|| self.run(statement.clone(), &limits));
+        }
+        // This also bounds the reading of a new schema.
+        let deadline = limits.deadline.min(env::now() + INLINE_TIMEOUT);
+        let limits = Limits { deadline, ..limits };
+        match self.opened()?.length(statement, &limits) {
+            Length::Short | Length::Long => self.try_query(statement, &limits),
+            Length::Unknown => None,
         }
     }
 
@@ -147,11 +154,10 @@ impl State {
     fn try_query(
         &mut self,
         statement: &Statement,
-        limits: Limits,
+        limits: &Limits,
     ) -> Option<Result<TransactionResult>> {
-        let deadline = limits.deadline.min(env::now() + INLINE_TIMEOUT);
         let usual = self.opened()?.limit_values(MAX_INLINE_BYTES);
-        let result = self.run(statement.clone(), &Limits { deadline, ..limits });
+        let result = self.run(statement.clone(), limits);
         self.opened()?.limit_values(usual);
         (result.is_ok() || self.open.is_none()).then_some(result)
     }

@@ -5,7 +5,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use quorumlite::{Config, Consistency, Node, ProblemCode, Result, WriteOptions};
+use quorumlite::{
+    Config, Consistency, Node, ProblemCode, Result, TransactionOptions, WriteOptions,
+};
 
 use crate::support::files::{MAIN, SYSTEM, flip_bit};
 use crate::support::sessions::fails;
@@ -84,6 +86,18 @@ async fn two_damaged_replicas_of_three_are_repaired_from_the_third() {
     for i in [1, 2] {
         damage(&mut cluster, i, MAIN).await;
     }
+    finish(cluster, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_transaction_continues_after_the_repair_of_its_page() {
+    let mut cluster = start(|config| config).await;
+    damage(&mut cluster, 2, MAIN).await;
+    let options = TransactionOptions { read_only: true, ..Default::default() };
+    let tx = cluster.nodes[2].begin(options).unwrap();
+    assert!(tx.query("SELECT n FROM seen", ()).await.unwrap().is_empty());
+    assert_eq!(integer(&tx.query("SELECT substr(v, -1) + 0 FROM t", ()).await.unwrap()), 0);
+    tx.commit().await.unwrap();
     finish(cluster, 0).await;
 }
 

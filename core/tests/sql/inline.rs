@@ -93,7 +93,7 @@ async fn a_whole_read_only_transaction_runs_inline() {
     let read = async || {
         let tx = read_only(&node);
         let first = integer(&tx.query("SELECT v FROM t WHERE id = 1", ()).await.unwrap());
-        let second = integer(&tx.query("SELECT count(*) FROM t", ()).await.unwrap());
+        let second = integer(&tx.query("SELECT sum(v) FROM t", ()).await.unwrap());
         (first, second, tx.commit().await.unwrap())
     };
     assert_eq!(inline(100, read).await, Some((1, 1, index)));
@@ -104,9 +104,9 @@ async fn a_whole_read_only_transaction_runs_inline() {
 async fn a_read_only_transaction_keeps_one_snapshot_on_either_thread() {
     let (node, tx) = begin().await;
     tx.commit().await.unwrap();
-    let quick = "SELECT count(*) FROM t";
+    let quick = "SELECT max(id) FROM t";
     let slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 50000) \
-                SELECT (SELECT count(*) FROM t) FROM n ORDER BY i DESC LIMIT 1";
+                SELECT (SELECT max(id) FROM t) FROM n ORDER BY i DESC LIMIT 1";
     for (first, second) in [(quick, quick), (quick, slow), (slow, quick)] {
         let count = integer(&node.query(quick, ()).await.unwrap());
         let tx = read_only(&node);

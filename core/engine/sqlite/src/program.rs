@@ -16,7 +16,8 @@ pub enum Length {
     Short,
     /// It may touch any number.
     Long,
-    /// It runs a trigger or a virtual table, which may write even for a query.
+    /// It cannot be interrupted safely or soon. A trigger or a virtual table may write even for a
+    /// query, and one instruction counts a whole table.
     Unknown,
 }
 
@@ -47,9 +48,9 @@ impl Instruction {
 fn length_at(program: &[Instruction], address: usize) -> Length {
     let Instruction { opcode, p2, p4, .. } = &program[address];
     let is_long = match opcode.as_str() {
-        "Program" | "VOpen" | "VUpdate" => return Length::Unknown,
+        "Program" | "Count" | "VOpen" | "VUpdate" => return Length::Unknown,
         "Next" => !returns_rows(program, address) && !is_in_setup(program, address),
-        "Prev" | "SorterNext" | "RowSetRead" | "Yield" | "Gosub" | "Clear" | "Count" => true,
+        "Prev" | "SorterNext" | "RowSetRead" | "Yield" | "Gosub" | "Clear" => true,
         // Each program ends with its set-up, which jumps to its start.
         "Goto" => *p2 <= address as i64 && address + 1 < program.len(),
         "Function" | "PureFunc" => {

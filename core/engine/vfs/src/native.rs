@@ -176,6 +176,12 @@ impl Native {
         self.has_lock() && !self.connection().has_pending_commits()
     }
 
+    /// Whether ending a read needs nothing from the node. If the application may copy the file, the
+    /// reader must have it completed.
+    pub fn ends_reads_alone(&mut self) -> bool {
+        !self.connection().may_be_copied
+    }
+
     /// Whether another writer waits for the lock that this connection holds.
     pub fn is_lock_wanted(&mut self) -> bool {
         let reply = self.connection().call(Call::IsLockWanted(Empty {}));

@@ -338,7 +338,7 @@ unsafe extern "C" fn open(
                     let may_be_copied = mount.places.has_place(&database)
                         || is_default && !mount.places.is_private(&database);
                     let mut file = open_database(mount, database, flags, has)?;
-                    file.may_be_copied = may_be_copied;
+                    file.connection.may_be_copied = may_be_copied;
                     if is_default {
                         // `sqlite3_shutdown` may have removed it. SQLite runs it after it has
                         // opened the file.

@@ -33,7 +33,7 @@ impl Connection {
         }
         let found = self.with_facts(&statement.sql, limits, |this, prepared| {
             if prepared.facts.length.is_none() && bind(prepared, &statement.params).is_ok() {
-                prepared.facts.length = Some(this.find_length(&statement.sql));
+                prepared.facts.length = this.find_length(&statement.sql);
             }
             prepared.facts.length
         });
@@ -41,7 +41,8 @@ impl Connection {
     }
 
     /// Listing the program of a write sets `changes()` to 0, so one that reads that is not listed.
-    fn find_length(&mut self, sql: &str) -> Length {
+    /// Returns `None` after a failure, such as a timeout.
+    fn find_length(&mut self, sql: &str) -> Option<Length> {
         let list = |this: &mut Connection| -> Result<Vec<_>> {
             let mut listing = this.compile(&format!("EXPLAIN {sql}"))?;
             if listing.access.reads_changes {
@@ -49,7 +50,7 @@ impl Connection {
             }
             std::iter::from_fn(|| listing.step(true).transpose()).collect()
         };
-        Length::of(&self.trusted(list).unwrap_or_default())
+        Some(Length::of(&self.trusted(list).ok()?))
     }
 
     /// The facts of `sql`, if they are current without asking SQLite.
@@ -151,13 +152,14 @@ mod tests {
             ("UPDATE item SET name = upper(name) WHERE id > ?", Long),
             ("DELETE FROM item", Long),
             ("DELETE FROM item WHERE size = ? RETURNING id", Long),
-            ("INSERT INTO item(size) SELECT count(*) FROM counted", Long),
+            ("INSERT INTO item(size) SELECT max(id) FROM counted WHERE at", Long),
             ("INSERT INTO item(name) VALUES (zeroblob(?))", Long),
             (
                 "WITH n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) INSERT INTO child SELECT * FROM n",
                 Long,
             ),
             ("SELECT * FROM item", Long),
+            ("SELECT count(*) FROM item", Unknown),
             ("DELETE FROM parent WHERE id = ?", Unknown),
             ("INSERT INTO audited VALUES (?)", Unknown),
             ("INSERT INTO search VALUES (?)", Unknown),
@@ -165,7 +167,7 @@ mod tests {
             ("INSERT INTO item(size) VALUES (changes())", Unknown),
             ("INSERT INTO missing VALUES (1)", Unknown),
         ] {
-            assert_eq!(connection.find_length(sql), length, "{sql}");
+            assert_eq!(connection.find_length(sql).unwrap_or(Unknown), length, "{sql}");
         }
     }
 }

@@ -104,6 +104,7 @@ impl Connection {
 
     /// Connects to the node unless it is connected, and chooses the database. The files stay open.
     pub(super) fn reattach(&mut self) -> Result<()> {
+        self.client.check_may_block()?;
         self.attach(Open::default())?;
         self.client.take_lent();
         Ok(())

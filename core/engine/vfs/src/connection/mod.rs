@@ -69,6 +69,8 @@ pub(crate) struct Connection {
     pub(crate) must_exist: bool,
     /// See [`crate::Native::set_runs_single_writes`].
     pub(crate) runs_single_writes: bool,
+    /// The application treats the database as a file of its own.
+    pub(crate) may_be_copied: bool,
     pub(crate) interruption: Option<Interruption>,
 
     // What outlasts a transaction.
@@ -158,6 +160,7 @@ impl Connection {
             has_unreported_damage: false,
             must_exist: is_private && name != quorumlite_pages::FILES_DATABASE,
             runs_single_writes: false,
+            may_be_copied: false,
             interruption: None,
             mount,
             name,

@@ -38,7 +38,7 @@ impl DatabaseFile {
         }
         self.end_write();
         // The application knows of no WAL, so it may copy the database file alone from now on.
-        let writes_through = self.may_be_copied && self.has_snapshot();
+        let writes_through = self.connection.may_be_copied && self.has_snapshot();
         if level == ffi::SQLITE_LOCK_NONE {
             if writes_through {
                 self.connection.end_read_and_write_through();

@@ -51,8 +51,6 @@ pub(crate) struct DatabaseFile {
     /// The folder for large transactions.
     dir: PathBuf,
     is_immutable: bool,
-    /// The application treats it as a file of its own.
-    pub(crate) may_be_copied: bool,
     header: OwnFields,
 
     read_phase: ReadPhase,
@@ -102,7 +100,6 @@ impl DatabaseFile {
             dirty: DirtyPages::new(Spool::new(dir.clone())),
             dir,
             is_immutable,
-            may_be_copied: false,
             header: OwnFields { shows_wal: true, change_counter: 0 },
             read_phase: ReadPhase::Idle,
             prediction: Prediction::default(),
@@ -148,7 +145,9 @@ impl DatabaseFile {
             }
             Ok(())
         });
-        self.check(read, ffi::SQLITE_IOERR_READ)
+        // After an interruption, a query's transaction stays open for a thread that may wait.
+        let may_block = !self.connection.client.never_blocks;
+        self.check(read, if may_block { ffi::SQLITE_IOERR_READ } else { ffi::SQLITE_INTERRUPT })
     }
 
     pub(crate) fn file_size(&mut self) -> Status<u64> {
