@@ -4,7 +4,7 @@
 use napi::bindgen_prelude::{
     Array, BigInt, Float64ArraySlice, FromNapiValue, TypeName, Uint8ArraySlice, ValidateNapiValue,
 };
-use napi::{Error, Result, Status, ValueType, sys, type_of};
+use napi::{Error, Result, Status, ValueType, check_status, sys, type_of};
 use quorumlite::{Params, Statement, Value};
 
 /// `Number.MAX_SAFE_INTEGER`: 2^53 - 1.
@@ -66,6 +66,24 @@ impl FromNapiValue for Parameter {
     }
 }
 
+/// The parameters of one statement: an array, or the only one by itself, which is faster to read.
+pub struct NativeParameters(Vec<Parameter>);
+
+impl FromNapiValue for NativeParameters {
+    unsafe fn from_napi_value(env: sys::napi_env, v: sys::napi_value) -> Result<Self> {
+        let mut is_array = false;
+        // SAFETY: both are those that this function was called with; the conversions check.
+        unsafe {
+            check_status!(sys::napi_is_array(env, v, &mut is_array))?;
+            Ok(NativeParameters(if is_array {
+                Vec::from_napi_value(env, v)?
+            } else {
+                vec![Parameter::from_napi_value(env, v)?]
+            }))
+        }
+    }
+}
+
 /// A statement as `ts/arguments.ts` returns it: `[sql, names or null, values]`.
 pub struct Sql(pub(crate) Statement);
 
@@ -77,16 +95,16 @@ impl FromNapiValue for Sql {
         let sql: String = parts.get(0)?.ok_or_else(missing)?;
         let names: Option<Vec<String>> = parts.get(1)?.ok_or_else(missing)?;
         let values: Vec<Parameter> = parts.get(2)?.ok_or_else(missing)?;
-        Ok(Sql(statement(sql, names, values)))
+        Ok(Sql(statement(sql, names, NativeParameters(values))))
     }
 }
 
 pub(crate) fn statement(
     sql: String,
     names: Option<Vec<String>>,
-    values: Vec<Parameter>,
+    values: NativeParameters,
 ) -> Statement {
-    let values = values.into_iter().map(|value| value.0);
+    let values = values.0.into_iter().map(|value| value.0);
     let params = match names {
         None => Params::Positional(values.collect()),
         Some(names) => Params::Named(names.into_iter().zip(values).collect()),

@@ -2,6 +2,7 @@
 
 use napi_derive::napi;
 use quorumlite::{MigrateOptions, Migrations};
+use quorumlite_ffi::SqlHandle;
 use quorumlite_ffi::migrations::{Failure, Listed, Step, Steps, source};
 
 use crate::config::seconds;
@@ -9,7 +10,7 @@ use crate::generated::MigrationProgress;
 use crate::node::NativeNode;
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
-use crate::transaction::NativeTransaction;
+use crate::statements::NativeStatements;
 use crate::ts;
 
 /// A `Migration` of `ts/migration.ts`; one without `sql` is a function.
@@ -109,7 +110,7 @@ fn step(step: Step, bigint: bool) -> Lazy {
     Lazy::object(move |o| match step {
         Step::Call { version, transaction } => {
             o.set("version", version as f64)?;
-            o.set("transaction", NativeTransaction { tx: transaction, bigint })
+            o.set("transaction", NativeStatements::new(SqlHandle::Transaction(transaction), bigint))
         }
         Step::Progress(now) => o.set("progress", MigrationProgress::from(now)),
         Step::Rethrow => o.set("rethrow", true),

@@ -14,8 +14,7 @@ use crate::outcome::Lazy;
 use crate::queue::NativeQueuedWrite;
 use crate::runtime::{Handle, register, runtime, unregister};
 use crate::session::NativeSession;
-use crate::statements::NativeStatements;
-use crate::transaction::{NativeAttempts, NativeTransaction};
+use crate::statements::{NativeStatements, or_default};
 use crate::ts;
 
 /// The options of `open`, described in `ts/types.ts`; `ts/arguments.ts` has checked their types.
@@ -89,8 +88,9 @@ impl NativeNode {
 
     /// Fails if a write would wait for `enclosing`, a transaction of the caller.
     #[napi]
-    pub fn check_write_within(&self, enclosing: &NativeTransaction) -> Call {
-        Call::now(|| self.node.check_write_within(&enclosing.tx))
+    pub fn check_write_within(&self, enclosing: &NativeStatements) -> napi::Result<Call> {
+        let enclosing = enclosing.transaction()?;
+        Ok(Call::now(|| self.node.check_write_within(enclosing)))
     }
 
     /// Likewise for the open transaction of a session.
@@ -116,11 +116,17 @@ impl NativeNode {
         )
     }
 
+    /// `options` may be omitted if it has only `read_only`: each of its fields is slow to read.
     #[napi]
-    pub fn attempts(&self, options: TransactionOptions) -> Call<NativeAttempts> {
-        let bigint = self.bigint;
+    pub fn begin(
+        &self,
+        read_only: bool,
+        options: Option<TransactionOptions>,
+    ) -> Call<NativeStatements> {
         Call::now(|| {
-            Ok(NativeAttempts { attempts: self.node.attempts(options.try_into()?).into(), bigint })
+            let mut options: quorumlite::TransactionOptions = or_default(options)?;
+            options.read_only = read_only;
+            NativeStatements::attempt(self.node.attempts(options).into(), self.bigint)
         })
     }
 

@@ -49,7 +49,18 @@ pub(crate) type Cancel<'a> = Option<ClassInstance<'a, Cancellation>>;
 pub trait Reply: ToNapiValue + Send + 'static {}
 impl<T: ToNapiValue + Send + 'static> Reply for T {}
 
-type Work = Pin<Box<dyn Future<Output = Lazy> + Send>>;
+/// A call's future without its type. An `async` block around it would double its size.
+pub trait PollOutcome: Send {
+    fn poll_outcome(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Lazy>;
+}
+
+impl<T: Reply, F: Future<Output = Result<T>> + Send> PollOutcome for F {
+    fn poll_outcome(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Lazy> {
+        self.poll(context).map(outcome)
+    }
+}
+
+type Work = Pin<Box<dyn PollOutcome>>;
 
 /// JavaScript receives an [`outcome`], or a promise of one. The work starts when this is returned.
 /// `T` is the type of its value, for `ts/generated/native.ts`.
@@ -92,7 +103,7 @@ impl<T: Reply> Call<T> {
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Self {
         Call::Pending {
-            work: Box::pin(async move { outcome(work.await) }),
+            work: Box::pin(work),
             cancelled: cancel.map(|cancel| cancel.notify.clone()),
             is_abandoned,
             // A write runs no SQL in its first poll, but takes its place before later calls.
@@ -151,7 +162,7 @@ impl<T> ToNapiValue for Call<T> {
 
 /// A panic ends only its call.
 fn poll(work: &mut Work, context: &mut Context<'_>) -> Poll<Lazy> {
-    catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context)))
+    catch_unwind(AssertUnwindSafe(|| work.as_mut().poll_outcome(context)))
         .unwrap_or_else(|_| Poll::Ready(panicked()))
 }
 
@@ -162,7 +173,7 @@ async fn finish(mut work: Work, cancelled: Option<Arc<Notify>>, is_abandoned: bo
         Some(()) = notified(cancelled) => {}
     }
     if !is_abandoned {
-        tokio::spawn(work);
+        tokio::spawn(poll_fn(move |context| poll(&mut work, context)));
     }
     Lazy::value(())
 }

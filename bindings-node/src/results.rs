@@ -10,6 +10,9 @@ use crate::value::Integer;
 
 /// A `NativeResult` of `ts/native-types.ts`.
 pub(crate) fn executed(result: Executed, bigint: bool) -> Lazy {
+    if let Some(rowid) = rowid_if_plain(&result) {
+        return Lazy::value(Integer(rowid, bigint));
+    }
     Lazy::array(move |array| match result {
         Executed::Committed(result) => {
             array.push(result.rows_affected as f64)?;
@@ -35,6 +38,17 @@ pub(crate) fn executed(result: Executed, bigint: bool) -> Lazy {
             push_rows(array, rows, bigint)
         }
     })
+}
+
+/// The last inserted rowid, if the result says nothing else except that one row has changed.
+fn rowid_if_plain(result: &Executed) -> Option<i64> {
+    let Executed::InTransaction(result) = result else { return None };
+    // Reading a provisional counter can cause a conflict, so `is_final` comes first.
+    let is_plain = result.is_final()
+        && result.rows_affected() == 1
+        && result.outbox_id().is_none()
+        && result.rows().columns().is_empty();
+    is_plain.then(|| result.last_insert_rowid())
 }
 
 /// The counters of a statement in an optimistic transaction. Those that are read before the commit

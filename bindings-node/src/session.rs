@@ -7,7 +7,7 @@ use napi_derive::napi;
 use quorumlite::{Session, StatementInfo};
 use quorumlite_ffi::SqlHandle;
 
-use crate::convert::{Parameter, statement};
+use crate::convert::{NativeParameters, statement};
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
 use crate::results::executed;
@@ -46,7 +46,7 @@ impl NativeSession {
         &self,
         sql: String,
         names: Option<Vec<String>>,
-        values: Vec<Parameter>,
+        values: NativeParameters,
         cancel: Cancel<'_>,
     ) -> Call<ts::NativeUnlimited> {
         let session = self.session.clone();

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use napi_derive::napi;
-use quorumlite::Result;
+use quorumlite::{Attempts, Result};
 use quorumlite_ffi::SqlHandle;
 
-use crate::convert::{Parameter, Sql, parameter_rows, statement, statements};
+use crate::convert::{NativeParameters, Sql, parameter_rows, statement, statements};
 use crate::generated::{ReadOptions, WriteOptions};
 use crate::operation::{Call, Cancel, Reply, block};
 use crate::results::executed;
@@ -15,16 +15,18 @@ use crate::rows::rows;
 use crate::stream::NativeStream;
 use crate::ts;
 
-/// The core's `SqlHandle` for JavaScript.
+/// The core's `SqlHandle` for JavaScript. `transaction.rs` has further methods.
 #[napi]
 pub struct NativeStatements {
-    handle: Arc<SqlHandle>,
-    bigint: bool,
+    pub(crate) handle: Arc<SqlHandle>,
+    /// Set for a transaction that may be retried.
+    pub(crate) attempts: Option<Arc<Attempts>>,
+    pub(crate) bigint: bool,
 }
 
 impl NativeStatements {
     pub(crate) fn new(handle: SqlHandle, bigint: bool) -> Self {
-        NativeStatements { handle: Arc::new(handle), bigint }
+        NativeStatements { handle: Arc::new(handle), attempts: None, bigint }
     }
 
     /// A cancelled write of a database continues. Any other abandons its transaction.
@@ -38,7 +40,9 @@ impl NativeStatements {
     }
 }
 
-fn or_default<T: Default>(given: Option<impl TryInto<T, Error = quorumlite::Error>>) -> Result<T> {
+pub(crate) fn or_default<T: Default>(
+    given: Option<impl TryInto<T, Error = quorumlite::Error>>,
+) -> Result<T> {
     given.map_or_else(|| Ok(T::default()), TryInto::try_into)
 }
 
@@ -51,7 +55,7 @@ impl NativeStatements {
         &self,
         sql: String,
         names: Option<Vec<String>>,
-        values: Vec<Parameter>,
+        values: NativeParameters,
         options: Option<ReadOptions>,
         cancel: Cancel<'_>,
     ) -> Call<ts::NativeRows> {
@@ -68,7 +72,7 @@ impl NativeStatements {
         &self,
         sql: String,
         names: Option<Vec<String>>,
-        values: Vec<Parameter>,
+        values: NativeParameters,
         options: Option<ReadOptions>,
     ) -> Call<ts::NativeRows> {
         Call::now(|| {
@@ -96,7 +100,7 @@ impl NativeStatements {
         &self,
         sql: String,
         names: Option<Vec<String>>,
-        values: Vec<Parameter>,
+        values: NativeParameters,
         options: Option<WriteOptions>,
         cancel: Cancel<'_>,
     ) -> Call<ts::NativeResult> {

@@ -100,6 +100,43 @@ test("short writes under the write lock run inline, and let timers run", async (
   assert.equal(await node.queryValue("SELECT count(*) FROM t WHERE a = rowid"), count);
 });
 
+for (const bigint of [false, true]) {
+  test(`a write in a transaction reports its counters and rows (bigint: ${bigint})`, async (t) => {
+    const node = await standalone(t, { bigint });
+    await node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY)");
+    const integer = bigint ? BigInt : Number;
+    const cases = [
+      ["INSERT INTO t VALUES (0)", 1, integer(0), []],
+      ["INSERT INTO t VALUES (1), (2)", 2, integer(2), []],
+      ["INSERT INTO t VALUES (3) RETURNING id", 1, integer(3), [{ id: integer(3) }]],
+      ["INSERT INTO t VALUES (1 << 60)", 1, 1n << 60n, []],
+      ["DELETE FROM t WHERE id = 1", 1, integer(0), []],
+      ["DELETE FROM t WHERE id = 1", 0, integer(0), []],
+    ];
+    await node.transaction(async (tx) => {
+      for (const [sql, rowsAffected, lastInsertRowid, rows] of cases) {
+        const result = await tx.execute(sql);
+        assert.deepEqual(result, { rowsAffected, lastInsertRowid, outboxId: null, rows }, sql);
+        assert.deepEqual(result.rows.columns, Object.keys(rows[0] ?? {}), sql);
+      }
+    });
+  });
+}
+
+test("a read-only transaction lets its function write, and refuses its own writes", async (t) => {
+  const node = await standalone(t);
+  await node.execute("CREATE TABLE t(a)");
+  const work = async (tx) => {
+    const count = await tx.queryValue("SELECT count(*) FROM t");
+    await node.execute("INSERT INTO t VALUES (1)");
+    assert.equal(await tx.queryValue("SELECT count(*) FROM t"), count);
+    await assert.rejects(tx.execute("DELETE FROM t"), { kind: "Forbidden" });
+  };
+  await node.transaction(work, { readOnly: true });
+  await node.transaction(work, { readOnly: true, mode: "immediate" });
+  assert.equal(await node.queryValue("SELECT count(*) FROM t"), 2);
+});
+
 test("inline statements never overtake those that were not awaited", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t(a)");

@@ -133,6 +133,38 @@ test("bytes are copied when the call is made", async (t) => {
   assert.deepEqual((await node.query("SELECT ?", [detached])).arrays, [[Buffer.alloc(0)]]);
 });
 
+test("bytes are copied also for a statement that waits for its turn", async (t) => {
+  const node = await standalone(t);
+  await node.execute("CREATE TABLE t(a)");
+  const INSERT = "INSERT INTO t VALUES (?)";
+  const bytes = Buffer.alloc(1);
+  const inserts = (handle) => [
+    () => handle.execute(INSERT, [bytes]),
+    () => handle.execute("INSERT INTO t VALUES (:bytes)", { bytes }),
+    () => handle.executeBatch([[INSERT, [bytes]]]),
+  ];
+  const reusing = (calls) =>
+    Promise.all(
+      calls.map((call) => {
+        const result = call();
+        bytes[0] += 1;
+        return result;
+      }),
+    );
+  const results = await node.transaction((tx) =>
+    reusing([
+      ...inserts(tx),
+      () => tx.executeMany(INSERT, [[bytes]]),
+      () => tx.queryValue("SELECT hex(?)", [bytes]),
+    ]),
+  );
+  assert.equal(results.at(-1), "04");
+  await using session = node.session();
+  await reusing(inserts(session));
+  const stored = await node.queryValue("SELECT group_concat(hex(a), ' ' ORDER BY rowid) FROM t");
+  assert.equal(stored, "00 01 02 03 05 06 07");
+});
+
 test("params: arrays, objects, none", async (t) => {
   const node = await standalone(t);
   for (const none of [undefined, null, [], {}]) {

@@ -7,7 +7,7 @@ import { types } from "node:util";
 import { fileURLToPath } from "node:url";
 import { datesOption, storedDate } from "./dates.js";
 import { OPTIONS } from "./generated/options.js";
-import type { NativeSql, OpenOptions, Parameter } from "./native.js";
+import type { NativeParameters, NativeSql, OpenOptions, Parameter } from "./native.js";
 import type { Dates } from "./types.js";
 
 /** The longest accepted duration: a day, as in the core. */
@@ -183,6 +183,21 @@ export function parameterRows(rows: unknown, dates: Dates | undefined): NativeSq
   return Array.from(rows as Iterable<unknown>, (row, i) =>
     bound("", row, dates, `statement ${i + 1}`),
   );
+}
+
+/** The form of `values` that the native addon reads fastest. */
+export function packed(values: Parameter[]): NativeParameters {
+  return values.length === 1 ? (values[0] as Parameter) : values;
+}
+
+/** For statements that start later: the caller may reuse its buffers once the call has returned. */
+export function copyBytes(statements: readonly NativeSql[]): void {
+  for (const [, , values] of statements) {
+    values.forEach((each, i) => {
+      // A detached array is empty, and cannot be copied.
+      if (types.isUint8Array(each)) values[i] = new Uint8Array(each.length > 0 ? each : []);
+    });
+  }
 }
 
 /** From milliseconds to the seconds of the native addon; undefined and null stay undefined. */

@@ -355,8 +355,11 @@ export class Database extends DatabaseVerbs {
       throw new TypeError(`transaction takes a function, not ${check.describe(work)}`);
     }
     const o = check.transactionOptions(options, "transaction");
-    if (!o.given.readOnly) checkWrite(this.#native);
-    return runTransaction(unwrap(this.#native.attempts(o.native)), work, this.#context, o.signal);
+    const readOnly = o.given.readOnly === true;
+    if (!readOnly) checkWrite(this.#native);
+    const hasOthers = Object.keys(o.native).some((name) => name !== "readOnly");
+    const first = unwrap(this.#native.begin(readOnly, hasOthers ? o.native : undefined));
+    return runTransaction(first, readOnly, work, this.#context, o.signal);
   }
 
   /**
@@ -397,7 +400,7 @@ export class Database extends DatabaseVerbs {
   async executeScript(script: string, options?: CallOptions): Promise<ScriptSummary> {
     const text = check.text(script, "script");
     const { timeout, signal } = check.callOptions(options, "executeScript");
-    return this.#sql.run(text, () => {
+    return this.#sql.run(text, [], () => {
       checkWrite(this.#native);
       return call(signal, (cancel) => this.#native.executeScript(text, { timeout }, cancel));
     });

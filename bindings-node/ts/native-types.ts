@@ -5,8 +5,8 @@ import type { Failure } from "./errors.js";
 import type {
   NativeChunks,
   NativeCounters,
+  NativeStatements,
   NativeStream,
-  NativeTransaction,
 } from "./generated/native.js";
 import type { MigrationReport } from "./migration.js";
 import type { OutboxWrite } from "./outbox.js";
@@ -26,6 +26,9 @@ export type Outcome<T> = T | Failed;
 export type Pending<T> = Outcome<T> | Promise<Outcome<T>>;
 
 export type Parameter = null | boolean | number | bigint | string | Uint8Array | Float64Array;
+
+/** An only parameter may come without an array. */
+export type NativeParameters = Parameter | Parameter[];
 
 /** A checked statement. `names` is undefined if the values bind by position. */
 export type NativeSql = [sql: string, names: string[] | undefined, values: Parameter[]];
@@ -47,13 +50,16 @@ export type NativeRows = [
  * Only the write of a database has an `index`. Counters that a commit may still change are all in
  * the first element.
  */
-export type NativeResult = [
+export type NativeFullResult = [
   rowsAffected: number | NativeCounters,
   lastInsertRowid: number | bigint,
   outboxId: number | null,
   index: number | undefined,
   ...rows: NativeRows,
 ];
+
+/** A statement in a transaction that has changed one row and returns none gives only its rowid. */
+export type NativeResult = NativeFullResult | number | bigint;
 
 /** The rows of a large result are in `rest`. */
 export type NativeUnlimited = NativeResult | { result: NativeResult; rest: NativeStream };
@@ -79,7 +85,7 @@ export type NativeBackupStep = {
   done?: BackupSummary;
 };
 export type NativeMigrationStep =
-  | { version: number; transaction: NativeTransaction }
+  | { version: number; transaction: NativeStatements }
   | { progress: MigrationProgress }
   | { rethrow: true }
   | MigrationReport;

@@ -2,10 +2,13 @@
 
 import { type Soon, isPromise } from "./outcome.js";
 
-/** Starts a call after all earlier calls have finished: at once, if none is running. */
+/**
+ * Starts a call after all earlier calls have finished: at once, if none is running. Otherwise
+ * `onWait` runs at once.
+ */
 export interface InOrder {
   <T>(start: () => Promise<T>): Promise<T>;
-  <T>(start: () => Soon<T>): Soon<T>;
+  <T>(start: () => Soon<T>, onWait?: () => void): Soon<T>;
 }
 
 /** Creates an independent queue. `start` must not add to it before it returns. */
@@ -25,7 +28,8 @@ export function inOrder(): InOrder {
     }
   }
 
-  return (<T>(start: () => Soon<T>) => {
+  return (<T>(start: () => Soon<T>, onWait?: () => void) => {
+    if (last !== undefined) onWait?.();
     const result = last === undefined ? start() : last.then(start);
     return isPromise(result) ? hold(result) : result;
   }) as InOrder;

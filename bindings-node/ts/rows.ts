@@ -1,7 +1,7 @@
 /** Shapes the flat arrays of the native addon into rows and results, in chunks for a large one. */
 
 import { setImmediate as turn } from "node:timers/promises";
-import type { NativeChunks, NativeResult, NativeRows } from "./native.js";
+import type { NativeChunks, NativeFullResult, NativeResult, NativeRows } from "./native.js";
 import { type Soon, after } from "./outcome.js";
 import type { ExecuteResult, Row, Rows, TransactionResult, Value } from "./types.js";
 
@@ -19,13 +19,26 @@ const headers = new Map<string, Header>();
 const MAX_HEADERS_LENGTH = 1 << 20;
 let headersLength = 0;
 
+/** Comparing a text costs less than hashing it. */
+let last: { text: string; header: Header } | undefined;
+
 function headerOf(text: string | null): Header {
   if (text === null) return NO_COLUMNS;
+  if (last?.text !== text) last = { text, header: lookUpHeader(text) };
+  return last.header;
+}
+
+/** V8's own string for a property's name, which it compares by address. */
+function interned(name: string): string {
+  return Object.keys({ [name]: null })[0] as string;
+}
+
+function lookUpHeader(text: string): Header {
   const known = headers.get(text);
   if (known !== undefined) return known;
   const parts = text.split("\0").slice(0, -1);
   const header = {
-    columns: parts.filter((_, i) => i % 2 === 0),
+    columns: parts.filter((_, i) => i % 2 === 0).map(interned),
     declaredTypes: parts.filter((_, i) => i % 2 === 1).map((type) => type || null),
   };
   if (headersLength > MAX_HEADERS_LENGTH) {
@@ -82,13 +95,16 @@ class Collector {
   }
 
   finish<R>(): Rows<R> {
-    const objects = this.#objects;
-    // Not enumerable, so that the array compares and prints like any other.
-    Object.defineProperty(objects, "columns", { value: this.#header.columns.slice() });
-    Object.defineProperty(objects, "declaredTypes", { value: this.#header.declaredTypes.slice() });
-    Object.defineProperty(objects, "arrays", { value: this.#arrays });
-    return objects as unknown as Rows<R>;
+    return described(this.#objects, this.#arrays, this.#header);
   }
+}
+
+function described<R>(objects: Row[], arrays: Value[][], header: Header): Rows<R> {
+  // Not enumerable, so that the array compares and prints like any other.
+  Object.defineProperty(objects, "columns", { value: header.columns.slice() });
+  Object.defineProperty(objects, "declaredTypes", { value: header.declaredTypes.slice() });
+  Object.defineProperty(objects, "arrays", { value: arrays });
+  return objects as unknown as Rows<R>;
 }
 
 /** Converts all rows to their public form synchronously. */
@@ -135,7 +151,8 @@ export function firstValue<V extends Value>(from: NativeRows): V | null {
 }
 
 /** The public result of a database's write. */
-export function toResult<R>(from: NativeResult): Soon<ExecuteResult<R>> {
+export function toResult<R>(result: NativeResult): Soon<ExecuteResult<R>> {
+  const from = result as NativeFullResult;
   return after(rowsAt<R>(from, ROWS_AT), (rows) => ({
     rowsAffected: from[0] as number,
     lastInsertRowid: from[1],
@@ -148,6 +165,10 @@ export function toResult<R>(from: NativeResult): Soon<ExecuteResult<R>> {
 
 /** The public result of a statement in a transaction or a session. */
 export function toTransactionResult<R>(from: NativeResult): Soon<TransactionResult<R>> {
+  if (typeof from !== "object") {
+    const rows = described<R>([], [], NO_COLUMNS);
+    return { rowsAffected: 1, lastInsertRowid: from, outboxId: null, rows };
+  }
   return after(rowsAt<R>(from, ROWS_AT), (rows) => {
     const counters = from[0];
     if (typeof counters === "number") {

@@ -4,7 +4,7 @@ import * as check from "./arguments.js";
 import type { Context } from "./context.js";
 import { checkStatement, withinSession } from "./enclosing.js";
 import { interceptedRows } from "./live-query.js";
-import type { NativeSession, NativeUnlimited } from "./native.js";
+import type { NativeResult, NativeSession, NativeUnlimited } from "./native.js";
 import { inOrder } from "./order.js";
 import { type Soon, after, call, callSoon, unwrap } from "./outcome.js";
 import { toTransactionResult } from "./rows.js";
@@ -42,8 +42,14 @@ export let queryBatches: <R>(session: Session, ...args: DriverCall) => AsyncGene
 /** For drivers: runs the function of the session's open transaction. See `enclosing.ts`. */
 export let enclose: <T>(session: Session, work: () => Promise<T>) => Promise<T>;
 
+type WithRest = Exclude<NativeUnlimited, NativeResult>;
+
+function hasRest(from: NativeUnlimited): from is WithRest {
+  return typeof from === "object" && !Array.isArray(from);
+}
+
 async function withRest<R>(
-  from: Exclude<NativeUnlimited, unknown[]>,
+  from: WithRest,
   signal: AbortSignal | undefined,
 ): Promise<TransactionResult<R>> {
   const result = await toTransactionResult<R>(from.result);
@@ -126,15 +132,15 @@ export class Session {
       return live.then((rows) => ({ rows, rowsAffected: 0, lastInsertRowid: 0, outboxId: null }));
     const [text, names, values] = statement;
     // A later `close` must wait for the last batch.
-    return this.#sql.run(text, () => {
+    return this.#sql.run(text, [statement], () => {
       this.#admit(text);
       const begun = callSoon(
         signal,
-        (cancel) => this.#native.executeUnlimited(text, names, values, cancel),
-        (late) => "rest" in late && late.rest.close(),
+        (cancel) => this.#native.executeUnlimited(text, names, check.packed(values), cancel),
+        (late) => hasRest(late) && late.rest.close(),
       );
       return after(begun, (from) =>
-        Array.isArray(from) ? toTransactionResult<R>(from) : withRest<R>(from, signal),
+        hasRest(from) ? withRest<R>(from, signal) : toTransactionResult<R>(from),
       );
     });
   }

@@ -2,7 +2,13 @@
 
 import * as check from "./arguments.js";
 import type { Context } from "./context.js";
-import type { NativeResult, NativeRows, NativeStatements, NativeStream } from "./native.js";
+import type {
+  NativeResult,
+  NativeRows,
+  NativeSql,
+  NativeStatements,
+  NativeStream,
+} from "./native.js";
 import type { InOrder } from "./order.js";
 import { type Soon, type Start, after, callSoon, unwrap } from "./outcome.js";
 import { toRowsSync } from "./rows.js";
@@ -38,14 +44,20 @@ export class Statements {
     this.#rules = rules;
   }
 
-  /** Runs `work` in its turn, and reports it as `sql`. */
-  run<T>(sql: Traced, work: () => Soon<T>): Soon<T> {
+  /** Runs `work` in its turn, and reports it as `sql`. `bound` has the parameters that it uses. */
+  run<T>(sql: Traced, bound: readonly NativeSql[], work: () => Soon<T>): Soon<T> {
     const { inOrder } = this.#rules;
-    return traced(this.#context, sql, inOrder === undefined ? work : () => inOrder(work));
+    if (inOrder === undefined) return traced(this.#context, sql, work);
+    return traced(this.#context, sql, () => inOrder(work, () => check.copyBytes(bound)));
   }
 
-  #write<T>(sql: Traced, options: Options | undefined, start: Start<T>): Soon<T> {
-    return this.run(sql, () => {
+  #write<T>(
+    sql: Traced,
+    bound: readonly NativeSql[],
+    options: Options | undefined,
+    start: Start<T>,
+  ): Soon<T> {
+    return this.run(sql, bound, () => {
       this.#rules.admit?.(sql);
       return callSoon(options?.signal, start);
     });
@@ -57,18 +69,20 @@ export class Statements {
     options: Options | undefined,
     convert: Convert<NativeRows, T>,
   ): Soon<T> {
-    const [text, names, values] = check.statement(sql, params, this.#context.dates);
+    const statement = check.statement(sql, params, this.#context.dates);
+    const [text, names, values] = statement;
     const start: Start<NativeRows> = (cancel) =>
-      this.#native.query(text, names, values, options?.native, cancel);
+      this.#native.query(text, names, check.packed(values), options?.native, cancel);
     return after(
-      this.run(text, () => callSoon(options?.signal, start)),
+      this.run(text, [statement], () => callSoon(options?.signal, start)),
       convert,
     );
   }
 
   querySync<R>(sql: unknown, params: unknown, options: Options | undefined): Rows<R> {
     const [text, names, values] = check.statement(sql, params, this.#context.dates);
-    const read = () => unwrap(this.#native.querySync(text, names, values, options?.native));
+    const read = () =>
+      unwrap(this.#native.querySync(text, names, check.packed(values), options?.native));
     return toRowsSync(tracedSync(this.#context, text, read));
   }
 
@@ -80,7 +94,7 @@ export class Statements {
     mayWrite = false,
   ): Soon<NativeStream> {
     const statement = check.statement(sql, params, this.#context.dates);
-    return this.run(statement[0], () => {
+    return this.run(statement[0], [statement], () => {
       if (mayWrite) this.#rules.admit?.(statement[0]);
       return callSoon(
         options.signal,
@@ -96,9 +110,10 @@ export class Statements {
     options: Options | undefined,
     convert: Convert<NativeResult, T>,
   ): Soon<T> {
-    const [text, names, values] = check.statement(sql, params, this.#context.dates);
-    const result = this.#write(text, options, (cancel) =>
-      this.#native.execute(text, names, values, options?.native, cancel),
+    const statement = check.statement(sql, params, this.#context.dates);
+    const [text, names, values] = statement;
+    const result = this.#write(text, [statement], options, (cancel) =>
+      this.#native.execute(text, names, check.packed(values), options?.native, cancel),
     );
     return after(result, convert);
   }
@@ -109,7 +124,7 @@ export class Statements {
     convert: Convert<NativeResult, T>,
   ): Promise<T[]> {
     const batch = check.statements(statements, this.#context.dates);
-    const results = await this.#write(batch, options, (cancel) =>
+    const results = await this.#write(batch, batch, options, (cancel) =>
       this.#native.executeBatch(batch, options.native, cancel),
     );
     return Promise.all(results.map((result) => convert(result)));
@@ -123,7 +138,7 @@ export class Statements {
   ): Soon<T> {
     const text = check.text(sql, "sql");
     const all = check.parameterRows(rows, this.#context.dates);
-    const result = this.#write(text, options, (cancel) =>
+    const result = this.#write(text, all, options, (cancel) =>
       this.#native.executeMany(text, all, options.native, cancel),
     );
     return after(result, convert);

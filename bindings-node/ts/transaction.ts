@@ -4,9 +4,9 @@ import * as check from "./arguments.js";
 import type { Context } from "./context.js";
 import { within } from "./enclosing.js";
 import { QuorumliteError } from "./errors.js";
-import type { NativeAttempts, NativeTransaction } from "./native.js";
+import type { NativeStatements } from "./native.js";
 import { type InOrder, inOrder } from "./order.js";
-import { call, callSoon, unwrap } from "./outcome.js";
+import { call, callSoon } from "./outcome.js";
 import { firstRow, firstValue, toRows, toTransactionResult } from "./rows.js";
 import { type Options, Statements } from "./statements.js";
 import { type RowStream, toStream } from "./stream.js";
@@ -16,7 +16,7 @@ import type { Bindable, Row, Rows, Sql, Statement, TransactionResult, Value } fr
 // Only this module can make a Transaction.
 const MADE_BY_NODE = Symbol("made by transaction");
 let make: (
-  native: NativeTransaction,
+  native: NativeStatements,
   inOrder: InOrder,
   context: Context,
   signal: AbortSignal | undefined,
@@ -30,7 +30,7 @@ let make: (
  * failed statement the transaction continues as in SQLite.
  */
 export class Transaction {
-  readonly #native: NativeTransaction;
+  readonly #native: NativeStatements;
   readonly #context: Context;
   readonly #inOrder: InOrder;
   readonly #sql: Statements;
@@ -43,7 +43,7 @@ export class Transaction {
 
   private constructor(
     token: symbol,
-    native: NativeTransaction,
+    native: NativeStatements,
     inOrder: InOrder,
     context: Context,
     signal: AbortSignal | undefined,
@@ -56,7 +56,7 @@ export class Transaction {
     this.#native = native;
     this.#context = context;
     this.#inOrder = inOrder;
-    this.#sql = new Statements(native.statements(), context, { inOrder });
+    this.#sql = new Statements(native, context, { inOrder });
     this.#options = { signal };
   }
 
@@ -194,7 +194,7 @@ export class Transaction {
 
 /** Runs `work` in a transaction that the caller ends, and waits for its pending statements. */
 export async function runCallback(
-  native: NativeTransaction,
+  native: NativeStatements,
   work: (tx: Transaction) => unknown,
   context: Context,
   signal: AbortSignal | undefined,
@@ -207,18 +207,20 @@ export async function runCallback(
   }
 }
 
-/** Runs `work` in a transaction and commits it, retrying conflicts while `attempts` allows. */
+/** Runs `work` in a transaction and commits it, retrying conflicts while the core allows. */
 export async function runTransaction<T>(
-  attempts: NativeAttempts,
+  first: NativeStatements,
+  readOnly: boolean,
   work: (tx: Transaction) => T | PromiseLike<T>,
   context: Context,
   signal: AbortSignal | undefined,
 ): Promise<T> {
-  for (;;) {
-    const native = unwrap(attempts.begin());
+  for (let native = first; ;) {
     const next = inOrder();
     try {
-      const result = await within(native, () => work(make(native, next, context, signal)));
+      const tx = make(native, next, context, signal);
+      // No write can wait for a read-only transaction.
+      const result = await (readOnly ? work(tx) : within(native, () => work(tx)));
       await traced(context, "COMMIT", () =>
         next(() => callSoon(signal, (cancel) => native.commit(cancel))),
       );
@@ -227,8 +229,9 @@ export async function runTransaction<T>(
       // A no-op after a commit.
       await next(() => call(undefined, () => native.rollback()));
       const conflict = e instanceof QuorumliteError && e.kind === "Conflict";
-      if (!conflict || !(await call(signal, (cancel) => attempts.prepareRetry(native, cancel))))
-        throw e;
+      const again = conflict ? await call(signal, (cancel) => native.retry(cancel)) : null;
+      if (again === null) throw e;
+      native = again;
     }
   }
 }
