@@ -1,4 +1,4 @@
-"""`run --files`: a commit waits for a file that keeps moving away from the search for it."""
+"""`run --files`: a file stays stored although its names change during the search for it."""
 
 import contextlib
 import ctypes
@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from deployments import Member
 from folders import OPTIONS
+from harness import HANG
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
 
@@ -25,6 +26,12 @@ STORED_COPIES = """
     WHERE deleted IS NULL AND size = ? AND bytes = ? AND chunk.id < (SELECT sequence FROM state)"""
 
 
+def count_copies(member: Member) -> int:
+    (files,) = (member.node / "databases").glob("*.db")
+    with contextlib.closing(sqlite3.connect(f"{files.as_uri()}?mode=ro", uri=True)) as db:
+        return int(db.execute(STORED_COPIES, (len(CONTENT), CONTENT)).fetchone()[0])
+
+
 def test_a_commit_waits_for_a_file_that_keeps_moving(single: Member) -> None:
     """Each pass reads a large file first, and the upload leaves its name during that read."""
     single.flags = list(OPTIONS)
@@ -32,12 +39,10 @@ def test_a_commit_waits_for_a_file_that_keeps_moving(single: Member) -> None:
     large = single.data / "large"
     large.write_bytes(bytes(16 << 20))
     single.write([1])
-    (files,) = (single.node / "databases").glob("*.db")
 
     def commit_and_count_copies() -> int:
         single.write([2])
-        with contextlib.closing(sqlite3.connect(f"{files.as_uri()}?mode=ro", uri=True)) as db:
-            return int(db.execute(STORED_COPIES, (len(CONTENT), CONTENT)).fetchone()[0])
+        return count_copies(single)
 
     libc = ctypes.CDLL(None)
     with open(libc.inotify_init(), "rb", buffering=0) as opens, ThreadPoolExecutor() as pool:
@@ -60,3 +65,26 @@ def test_a_commit_waits_for_a_file_that_keeps_moving(single: Member) -> None:
                 upload.hardlink_to(previous)
                 previous.unlink()
         assert commit.result() > 0
+
+
+def test_a_link_that_is_deleted_as_it_is_opened_leaves_the_file_stored(single: Member) -> None:
+    """On one core, this thread tends to run between the opening of the link and its `stat`."""
+    single.flags = list(OPTIONS)
+    paths = [single.data / f"upload-{number}" for number in range(20)]
+    for path in paths:
+        path.write_bytes(CONTENT)
+    libc = ctypes.CDLL(None)
+    cores = os.sched_getaffinity(0)
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(os.sched_setaffinity, 0, cores)
+        os.sched_setaffinity(0, [max(cores)])
+        single.start()
+        for path in paths:
+            opens = cleanup.enter_context(open(libc.inotify_init(), "rb", buffering=0))
+            assert libc.inotify_add_watch(opens.fileno(), bytes(path), IN_OPEN) >= 0
+            link = path.with_suffix(".link")
+            link.hardlink_to(path)
+            assert select.select([opens], [], [], HANG)[0]
+            link.unlink()
+    single.write([1])
+    assert count_copies(single) == len(paths)

@@ -346,10 +346,11 @@ impl Batch<'_> {
             return Some(entry.id);
         }
         // Without a time of birth, only the modification time tells a renamed file from a new one.
+        // A count of one link proves no rename, because `name` may have been deleted since it was opened.
         let is_renamed = |id: &Id| {
             let known = self.watched.stat(*id).filter(|known| known.is_same_file(stat));
             known.is_some_and(|known| stat.born != 0 || known.modified == stat.modified)
-                && (stat.links == 1 || !self.is_in_place(*id, stat))
+                && !self.is_in_place(*id, stat)
         };
         self.watched.with_inode(stat).into_iter().find(is_renamed)
     }
@@ -435,6 +436,9 @@ impl Batch<'_> {
         if self.replica.tree.child(name.folder, name.name).is_some_and(|entry| entry.id == id) {
             return;
         }
+        if kind != Kind::Folder && !self.detached.contains_key(&id) {
+            self.note_departure(id);
+        }
         self.vacate(name, false);
         let moved = self.replica.tree.get(id).map(|entry| Entry {
             parent: name.folder,
@@ -446,6 +450,19 @@ impl Batch<'_> {
             .insert(moved.unwrap_or_else(|| Entry::new(id, name.folder, name.name, kind)));
         self.detached.remove(&id);
         self.changed.insert(id);
+    }
+
+    /// The entry `id` is about to leave a name that has not been found empty. Its new name may be only
+    /// a short-lived hard link, so the batch must also find out where the old one has gone.
+    fn note_departure(&mut self, id: Id) {
+        let Some(slot) = self.replica.tree.get(id).map(Entry::slot) else { return };
+        if let Some(watch) = self.watched.watch(slot.0) {
+            self.trail.note_examined(watch, &slot.1, Finding { is_empty: false, had_entry: true });
+        }
+        // Its folder may have moved instead. Only the next pass is sure to open that by its path.
+        if !self.pending.contains_key(&slot) {
+            self.displaced.insert(slot, Suspicion::ALL);
+        }
     }
 
     fn add_entry(&mut self, parent: Id, name: &OsStr, kind: Kind) -> Id {
