@@ -152,7 +152,11 @@ struct Search<'a> {
     followed: &'a mut Followed,
     listed: HashSet<Watch>,
     missing: HashSet<Watch>,
+    /// The names that the pass has examined.
     leads: HashMap<Name, Lead>,
+    /// The names that have a file which this reading has chosen, and no pass has looked for. Such a
+    /// name can also be in `leads`, for a file that it gets later.
+    unexamined: HashSet<Name>,
     /// The last position at which each name gets a file.
     last_arrivals: HashMap<Name, usize>,
     /// The renames that have their second event.
@@ -190,6 +194,7 @@ impl<'a> Search<'a> {
             listed: trail.listed,
             missing: trail.missing,
             leads,
+            unexamined: HashSet::new(),
             last_arrivals,
             complete_moves,
             written: HashMap::new(),
@@ -240,6 +245,12 @@ impl<'a> Search<'a> {
     /// Whether the file that leaves `name` at `position` is needed, and may have left before the pass
     /// looked there.
     fn may_have_missed(&mut self, name: &Name, position: usize) -> bool {
+        let is_unexamined = self.unexamined.remove(name);
+        let is_missed = self.has_pass_missed(name, position);
+        is_unexamined || is_missed
+    }
+
+    fn has_pass_missed(&mut self, name: &Name, position: usize) -> bool {
         if self.missing.contains(&name.0) {
             return true;
         }
@@ -283,9 +294,7 @@ impl<'a> Search<'a> {
         self.chosen.push(position);
         // What an earlier pass has examined is a lead only if that pass says so.
         if !self.followed.positions.contains(&position) {
-            let had_entry = self.leads.get(&name).is_some_and(|lead| lead.finding.had_entry);
-            let finding = Finding { is_empty: true, had_entry };
-            self.leads.insert(name, Lead { since: Some(position), finding });
+            self.unexamined.insert(name);
         }
     }
 }
@@ -363,6 +372,25 @@ mod tests {
             trail.note_examined(1, "log".as_ref(), Finding::default());
             assert_eq!(follow_from(trail, &[(Changed, "log")], &later[..count]), expected);
         }
+    }
+
+    #[test]
+    fn two_files_are_followed_through_one_name_in_either_order() {
+        let moves = [("slow", "via"), ("via", "x"), ("a", "via"), ("via", "y"), ("x", "via")];
+        let halves = (1..)
+            .zip(moves)
+            .flat_map(|(number, (from, to))| [(MovedFrom(number), from), (MovedTo(number), to)]);
+        let later = events(&halves.collect::<Vec<_>>());
+        let mut followed = Followed::default();
+        let mut pass = |names: &[&str], count: usize| {
+            let mut trail = Trail::default();
+            for name in names {
+                trail.note_examined(1, name.as_ref(), Finding { is_empty: true, had_entry: false });
+            }
+            trail.follow(&later[..count], &mut followed)
+        };
+        assert_eq!(pass(&["a"], 6), &later[5..6]);
+        assert!(pass(&["via", "slow"], later.len()).iter().any(|event| event.name == "y"));
     }
 
     #[test]
