@@ -125,6 +125,14 @@ async fn the_checks_of_a_busy_month_take_the_requests_in_the_guide() {
 }
 
 #[tokio::test]
+async fn a_check_that_a_base_has_overtaken_lists_only_from_the_base_before() {
+    let (archive, _) = serve(history(50, 10)).await;
+    let recent = archive.recent(ID, Some(at(45))).await.unwrap();
+    assert_eq!(recent.chain_to(at(45)).len(), 1 + 5);
+    assert_eq!(recent.objects.len(), 6 + 10);
+}
+
+#[tokio::test]
 async fn a_second_history_that_leaves_the_expired_log_is_not_pruned() {
     let other = |index, time| Point { index, mark: 0, time };
     let mut keys = history(50, 10);

@@ -89,13 +89,15 @@ impl Archive {
         Ok(catalog)
     }
 
-    /// As [`Archive::catalog`], but without the log before the newest base, so that the cost does
-    /// not grow with the history. If that does not lead to `end`, or two histories are known, it
-    /// lists everything.
+    /// As [`Archive::catalog`], but without the log before the newest base up to `end`, so that the
+    /// cost does not grow with the history. If that does not lead to `end`, or two histories are
+    /// known, it lists everything.
     pub async fn recent(&self, timeline: &str, end: Option<Point>) -> Result<Catalog> {
         let mut keys = self.store.list_before(timeline, 0).await?;
-        let newest = base_points(&keys).last().map_or(0, |base| base.index);
-        keys.extend(self.store.list_from(timeline, newest).await?);
+        // A later base may have been stored since the caller chose `end`.
+        let is_early_enough = |base: &Point| end.is_none_or(|end| base.index <= end.index);
+        let newest = base_points(&keys).into_iter().rfind(is_early_enough).unwrap_or_default();
+        keys.extend(self.store.list_from(timeline, newest.index).await?);
         let is_enough = |recent: &Catalog| end.is_none_or(|end| !recent.chain_to(end).is_empty());
         self.part_or_all(timeline, keys, is_enough).await
     }
