@@ -194,7 +194,9 @@ def test_a_full_backup_and_a_restore_outlast_an_outage(bucket: Bucket, tmp_path:
     assert bucket.restored("SELECT length(a) FROM t") == 6 << 20
 
 
-def test_a_restore_follows_a_cluster_that_replaces_its_backup(bucket: Bucket) -> None:
+def test_a_restore_follows_a_cluster_that_replaces_its_backup(
+    bucket: Bucket, server: Child
+) -> None:
     writers = bucket.options
     bucket.options = writers | {"region": "eu-west-1"}
     backups = Backups(bucket.url, options=writers, interval=0.01, keep=1)
@@ -203,21 +205,16 @@ def test_a_restore_follows_a_cluster_that_replaces_its_backup(bucket: Bucket) ->
         backed_up(node)
         first = iter([True])
 
-        def deletions() -> int:
-            return sum("?delete" in request.path for request in bucket.requests)
-
         def replace(request: Request) -> None:
             is_restore = "eu-west-1" in request.headers["authorization"]
             if is_restore and "/base-" in request.path and next(first, False):
-                # Each round begins after the one before has ended.
-                for _ in range(3):
-                    before = deletions()
-                    node.execute("UPDATE t SET a = a + 1")
-                    until(lambda before=before: deletions() > before)  # type: ignore[misc]
+                _, name, key = request.path.split("/", 2)
+                node.execute("UPDATE t SET a = 2")
+                until(lambda: server.ask(f"s3.get_object({name!r}, {key!r}) is None"))
                 backed_up(node)
 
         bucket.refuse = replace
-        assert bucket.restored("SELECT a FROM t") == 4
+        assert bucket.restored("SELECT a FROM t") == 2
 
 
 def test_routine_checks_list_only_the_log_after_the_last_full_backup(
