@@ -210,9 +210,9 @@ docs-test-guides: python-build $(if $(HAVE_KOTLIN),kotlin-build) ## Run the slow
 	$(BIN)/python tools/packaging/snippets.py --slow
 
 # Compiling the driver's SQLite could exceed the time limit of a block, so that comes first.
-docs-test-extension: python-build ## Run the examples of the extension's page
+docs-test-extension: python-build ## Run the examples for loading the extension
 	export CGO_CFLAGS=-O0; cd examples/go && go vet && go build -buildvcs=false -o /dev/null
-	export CGO_CFLAGS=-O0; $(BIN)/python tools/packaging/snippets.py docs/guides/extension.md
+	export CGO_CFLAGS=-O0; $(BIN)/python tools/packaging/snippets.py docs/reference/applications.md
 
 docs-test-swift: swift-build ## Run the Swift tutorial
 	$(SWIFT)/Tests/fresh.sh $(TARGET)/swift/fresh
@@ -349,7 +349,7 @@ kotlin-test: kotlin-build ## Test the Kotlin package (KOTLIN_TEST_FLAGS=-Dtest=L
 kotlin-test-slow: kotlin-build ## Run the slow Kotlin tests
 	$(KOTLIN_TEST) -Dgroups=slow
 
-# The drivers for the JVM (docs/reference/jvm.md) are the modules of this file.
+# The drivers for the JVM (docs/reference/kotlin.md#jdbc) are the modules of this file.
 DRIVERS_POM := -f bindings-uniffi/pom.xml
 
 drivers-test: kotlin-build ## Test the JDBC driver (DRIVERS_TEST_FLAGS=-Dtest=ClusterTest)

@@ -51,7 +51,7 @@ function millisecondsOf(value: unknown, dates: unknown): number {
   throw new TypeError('a number needs its unit: toDate(value, "ms") or toDate(value, "seconds")');
 }
 
-/** The form that all languages store (docs/guides/types.md). */
+/** The form that all languages store (docs/guides/queries.md#stored-forms). */
 function sqliteTime(iso: string, place: string): string {
   if (!/^\d/.test(iso)) throw new RangeError(`${place}: the year must be from 0 to 9999`);
   return iso.replace("T", " ").replace(/(\.000)?Z$/, "");

@@ -139,7 +139,7 @@ export class Node extends NodeVerbs {
    * Calls `hook` after each statement, batch, script and commit, or stops with `null`. It covers
    * this handle with its databases, transactions and sessions, and so Kysely, Drizzle and Prisma.
    * It replaces any earlier hook, and runs in the caller's asynchronous context. Its exceptions
-   * become warnings. See docs/guides/tracing.md.
+   * become warnings. See docs/guides/queries.md#tracing-statements.
    *
    * @example
    * ```ts

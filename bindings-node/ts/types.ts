@@ -26,7 +26,7 @@ export type Bytes = typeof globalThis extends {
 /**
  * A value that can be bound. A boolean is 0 or 1. A safe integer (`Number.isSafeInteger`, but not
  * -0) binds as INTEGER, every other number as REAL; `NaN` becomes NULL. JavaScript does not tell
- * 1.0 from 1: use `real(1)` to bind a REAL. A `bigint` must fit in 64 bits. docs/guides/types.md
+ * 1.0 from 1: use `real(1)` to bind a REAL. A `bigint` must fit in 64 bits. docs/guides/queries.md
  * has the stored form of a `Date` and a `Float32Array`.
  */
 export type Param =

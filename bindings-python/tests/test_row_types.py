@@ -113,7 +113,7 @@ def test_a_table_of_sqlmodel_is_shared_with_native_calls(node: quorumlite.Node) 
     engine = create_engine(node)
     Ticket.__table__.create(engine)
     key = UUID(int=5)
-    # This is the form of SQLAlchemy, as docs/guides/types.md says.
+    # This is the form of SQLAlchemy, as docs/guides/queries.md#stored-forms says.
     node.execute("INSERT INTO ticket VALUES (?, 1)", [key.hex])
     [ticket] = node.query("SELECT * FROM ticket", row_type=Ticket)
     assert ticket.id == key

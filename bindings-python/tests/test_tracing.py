@@ -1,4 +1,4 @@
-"""The statement hook. docs/guides/tracing.md shows it with OpenTelemetry's SDK, as a test."""
+"""The statement hook. docs/guides/queries.md shows it with OpenTelemetry's SDK, as a test."""
 
 import asyncio
 import contextvars

@@ -1,4 +1,4 @@
-# The web console (docs/guides/console.md). Its build is committed, so only these targets and `lint` need Node.js.
+# The web console (docs/guides/monitoring.md). Its build is committed, so only these targets and `lint` need Node.js.
 
 $(CONSOLE_TOOLS): $(CONSOLE)/package-lock.json
 	cd $(CONSOLE) && $(DOWNLOAD) npm ci --silent --ignore-scripts

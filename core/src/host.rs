@@ -1,4 +1,4 @@
-//! The tokio [`runtime`] that the language bindings run on. `docs/concepts/embedding.md` describes
+//! The tokio [`runtime`] that the language bindings run on. `docs/concepts/processes.md` describes
 //! how a node affects the threads, signals and files of its host process.
 
 use quorumlite_base::env::caller::{self, ShouldStop};

@@ -49,7 +49,7 @@
 //! # Other SQLite libraries
 //!
 //! A program that uses sqlx, Diesel, SeaORM or rusqlite keeps its queries, and calls
-//! [`replicate()`] first. `docs/concepts/embedding.md` describes the node's threads, signals and
+//! [`replicate()`] first. `docs/concepts/processes.md` describes the node's threads, signals and
 //! files.
 
 #![warn(clippy::missing_errors_doc)]

@@ -67,4 +67,4 @@ tests:
           - exp_labels: { job: q, severity: warning }
             exp_annotations:
               summary: The application keeps ending or moving.
-              runbook: docs/guides/three-machines.md#when-the-application-does-not-stay-up
+              runbook: docs/guides/existing-applications.md#when-the-application-does-not-stay-up

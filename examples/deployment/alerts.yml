@@ -16,14 +16,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The application runs on no machine."
-          runbook: docs/guides/three-machines.md#when-the-application-does-not-stay-up
+          runbook: docs/guides/existing-applications.md#when-the-application-does-not-stay-up
 
       - alert: QuorumliteApplicationRestarts
         expr: sum by (job) (resets(quorumlite_application_active[15m])) > 5
         labels: { severity: warning }
         annotations:
           summary: "The application keeps ending or moving."
-          runbook: docs/guides/three-machines.md#when-the-application-does-not-stay-up
+          runbook: docs/guides/existing-applications.md#when-the-application-does-not-stay-up
 
       - alert: QuorumliteCannotWrite
         expr: max by (job) (quorumlite_serving) == 0

@@ -1,4 +1,4 @@
-// Counts its runs in app.db, which a Quorumlite node replicates (docs/guides/extension.md).
+// Counts its runs in app.db, which a Quorumlite node replicates (docs/reference/applications.md).
 package main
 
 import (

@@ -8,8 +8,8 @@
     curl --json '{"amount": 100}' -H 'Idempotency-Key: order-17' $tenant/entries
     curl $tenant/entries
 
-For a cluster, set DB_DIR, DB_LISTEN, DB_PEERS and DB_SECRET as in docs/guides/fastapi.md. After a
-503 or a lost connection, a client sends the same request again, to any server. A real application
+For a cluster, set DB_DIR, DB_LISTEN, DB_PEERS and DB_SECRET as in docs/guides/frameworks.md. After
+a 503 or a lost connection, a client sends the same request again, to any server. A real application
 would take the tenant from its login.
 """
 

@@ -9,7 +9,7 @@ INTRODUCTION = """\
 
 This page lists the [options of `open`](#config), the [fields of `status()`](#status) and other
 results. A standalone node needs only `dir`. A member of a cluster usually adds `listen`, `peers`
-and `secret`. For the methods, see the [API reference](api-reference.md).
+and `secret`. For the methods, see [Queries](../guides/queries.md) and your language's page.
 
 Names are spelled as in Rust and Python. Node.js, Kotlin and Swift use camel case (`nodeId`).
 Durations are seconds in Python, Swift and on the command line, milliseconds in Node.js

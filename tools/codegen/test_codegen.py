@@ -10,7 +10,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 STATUS = "core/engine/base/src/status.rs", "pub struct Status {\n"
 CONFIG = "core/engine/cluster/src/config/mod.rs", "/// # Options\nimpl Config {\n"
-NO_SECTION = "guides/locks.md#naps"
+NO_SECTION = "guides/changes.md#naps"
 BUSY_CODES = "core/engine/base/src/error/code.rs", "    Busy {\n"
 
 
@@ -152,7 +152,7 @@ def test_an_invalid_definition_is_reported(copy, place, text, message):
 
 
 def test_a_new_error_code_reaches_every_language(copy):
-    doc = "/// It naps.\n///\n/// Wake it. See `docs/guides/locks.md#losing-a-lock`."
+    doc = "/// It naps.\n///\n/// Wake it. See `docs/guides/changes.md#losing-a-lock`."
     insert(copy, BUSY_CODES, f'{doc}\nBusyNapping = "BUSY_NAPPING",')
     result = generate(copy)
     assert "no source uses BUSY_NAPPING" in result.stderr
@@ -167,7 +167,7 @@ def test_a_new_error_code_reaches_every_language(copy):
         assert expected in text
     page = (copy / "docs/reference/errors.md").read_text("utf-8")
     section = page.partition("\n## Busy\n")[2].partition("\n#")[0]
-    link = "[Losing a lock](../guides/locks.md#losing-a-lock)"
+    link = "[Losing a lock](../guides/changes.md#losing-a-lock)"
     assert f"| `BUSY_NAPPING` | It naps. | Wake it. See {link}. |" in section
 
 

@@ -1,4 +1,4 @@
-"""Builds the container image for `docker load` (make image; docs/guides/containers.md)."""
+"""Builds the container image for `docker load` (make image; docs/guides/deployment.md)."""
 
 import argparse
 import os

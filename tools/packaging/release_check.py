@@ -27,7 +27,7 @@ PLACES = {
     "bindings-uniffi/pom.xml": IN_MAVEN,
     "bindings-uniffi/*/pom.xml": IN_MAVEN,
     "examples/kotlin/pom.xml": IN_MAVEN,
-    "docs/guides/three-machines.md": rf"\nversion +{VERSION}, SQLite",
+    "docs/guides/existing-applications.md": rf"\nversion +{VERSION}, SQLite",
     "examples/android/build.gradle.kts": rf"quorumlite-android:{VERSION}",
 }
 # In any document: the name of a file of a release, or Gradle's or Maven's coordinates.

@@ -37,14 +37,11 @@ FENCE = re.compile(r"^( *)```(\S*) ?(.*)\n((?:.*\n)*?)\1```$", re.M)
 LINUX_ONLY = {"folders"}
 EXCLUDED = re.compile(
     r"getting-started-.*|kotlin|node|rust|swift"  # run in the tutorials' projects
-    r"|extension"  # compiles a Go program, so `make docs-test-extension` runs it
-    r"|applications|performance|platforms|releasing|testing"  # they build this repository
+    r"|applications"  # compiles a Go program, so `make docs-test-extension` runs it
+    r"|performance|platforms|releasing|testing"  # they build this repository
 )
 # These start web servers or clusters.
-SLOW = re.compile(
-    r"django|fastapi|kubernetes|moving-from-sqlite|nextjs|point-in-time-recovery|spring"
-    r"|three-machines"
-)
+SLOW = re.compile(r"backups|frameworks|nextjs|spring")
 BLOCK_SECONDS = 180
 
 # Each interpreter reads a path, runs that file with its output in PATH.out and PATH.err, and prints

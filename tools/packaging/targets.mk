@@ -71,7 +71,7 @@ http-clients-test: $(CLIENTS)/stamp $(CLIENTS)/gorqlite $(CLIENT_SOURCES)/node_m
 	PYTHONPATH=tests/conformance $(CLIENTS)/bin/python $(CLIENT_SOURCES)/run.py \
 		$(or $(PROGRAM),$(TARGET)/debug/quorumlite) $(CLIENTS) $(CLIENTS_FLAGS)
 
-# ---- The container image (docs/guides/containers.md)
+# ---- The container image (docs/guides/deployment.md#containers)
 
 IMAGE := $(TARGET)/quorumlite-image.tar
 IMAGE_TOOLS := $(TARGET)/packaging/image-tools

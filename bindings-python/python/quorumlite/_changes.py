@@ -9,7 +9,7 @@ from ._record import Record
 
 
 class Webhook(NamedTuple):
-    """An HTTP endpoint that receives the changes of a feed. See docs/guides/webhooks.md."""
+    """An HTTP endpoint that receives the changes of a feed. See docs/guides/changes.md#webhooks."""
 
     url: str
     """An ``http`` or ``https`` URL."""

@@ -22,7 +22,7 @@ class _Array(Protocol):
 
 if TYPE_CHECKING:
     Param: TypeAlias = Value | date | UUID | list[float] | tuple[float, ...] | array[float] | _Array
-    """A value that can be bound. docs/guides/types.md has the stored form of each type."""
+    """A value that can be bound. docs/guides/queries.md has the stored form of each type."""
 else:
     # Importing these types would make importing the package slower.
     Param = Value | object

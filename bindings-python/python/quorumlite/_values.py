@@ -1,4 +1,4 @@
-"""The stored form of the parameters that have none of SQLite's types (docs/guides/types.md)."""
+"""The stored form of the parameters that have none of SQLite's types (docs/guides/queries.md)."""
 
 import struct
 from datetime import UTC, date, datetime

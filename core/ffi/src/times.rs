@@ -1,5 +1,5 @@
-//! The stored form of a point in time (`docs/guides/types.md`), for the languages whose own library
-//! cannot write or read it. Times count from 1970.
+//! The stored form of a point in time (`docs/guides/queries.md`), for the languages whose own
+//! library cannot write or read it. Times count from 1970.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -9,7 +9,7 @@
 //! # node.close().await }
 //! ```
 //!
-//! See `docs/reference/http.md` and `docs/reference/http-security.md`.
+//! See `docs/reference/http.md`.
 
 #![forbid(unsafe_code)]
 

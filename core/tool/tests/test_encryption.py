@@ -1,4 +1,4 @@
-"""A cluster in an fscrypt folder leaves no plain text on the disk (docs/guides/encryption.md)."""
+"""A cluster in an fscrypt folder leaves no plain text on the disk (SECURITY.md)."""
 
 import mmap
 import os
@@ -136,7 +136,7 @@ def test_an_application_leaks_only_through_an_unencrypted_temporary_folder(
 
 
 def test_a_node_starts_only_in_the_unlocked_folder(disk: Disk) -> None:
-    guide = (Path(__file__).parents[3] / "docs/guides/encryption.md").read_text()
+    guide = (Path(__file__).parents[3] / "SECURITY.md").read_text()
     (unlock,) = re.findall(r"^ExecStartPre=\+(.*)", guide, re.M)
     unlock = unlock.replace("--key=/run/app.key", disk.key)
     shell = [*TOOL, "shell", str(disk.root / "app/data")]

@@ -1,6 +1,6 @@
 """What each driver's single-row call does when the commit of `INSERT ... RETURNING` fails.
 
-docs/concepts/returning.md publishes the results: change it together with the expectations here.
+docs/reference/compatibility.md publishes the results: change it with the expectations here.
 
 The programs in single_row/ run a statement once with each call of their driver. For each they print
 a line with its name, a colon, and the first value or the error. On plain SQLite the commit fails

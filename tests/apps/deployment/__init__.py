@@ -1,1 +1,1 @@
-"""Runs Home Assistant as docs/guides/three-machines.md describes (`make deployment-test`)."""
+"""Runs Home Assistant as in docs/guides/existing-applications.md (`make deployment-test`)."""

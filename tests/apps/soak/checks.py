@@ -37,10 +37,10 @@ COLUMNS = {
 GROWTH = {"memory MiB": (0.1, 2), "descriptors": (0, 16), "threads": (0, 4)}
 # The full cache of connections to the tenants would otherwise allow a leak of 20 MiB.
 MAX_MEMORY_GROWTH_MIB = 8
-# docs/guides/operations.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast. Each
+# docs/reference/limits.md: 64 MiB for the Raft log and the WAL, and 16 MiB of ballast. Each
 # further database has its own WAL.
 DISK_OVERHEAD_MIB, WAL_MIB = 80, 8
-# docs/guides/databases.md: an active database takes about 25 descriptors, and an idle one none.
+# docs/reference/limits.md: an active database takes about 25 descriptors, and an idle one none.
 TENANT_DESCRIPTORS = 25
 # The database of the replicated files keeps the free pages of large ones that were overwritten.
 STORED_FILES_EXCESS_MIB = 8
@@ -117,7 +117,7 @@ class Limit:
 
 
 class Mirror:
-    """The rows that webhook requests describe. It skips repeated IDs (docs/guides/webhooks.md)."""
+    """The rows that webhook requests describe. It skips repeated IDs (docs/guides/changes.md)."""
 
     def __init__(self):
         self.rows = {}

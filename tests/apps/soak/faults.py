@@ -41,7 +41,7 @@ TAKEOVER, DISK_TAKEOVER = 5, 9
 
 
 def allow_conflicts(run, victim):
-    """docs/guides/django.md: open transactions may fail with their node, or with the leader."""
+    """docs/guides/frameworks.md: open transactions may fail with their node, or with the leader."""
     leads = victim.status()["state"] == "leader"
     run.allow(run.machines if leads else [victim], "django write", ["SQLITE_IOERR"])
 
@@ -86,7 +86,7 @@ def reload(machine):
 
 def migration(run, victim):
     """Rebuilds the table that all clients write to, and migrates the tenants. Reads continue."""
-    # docs/concepts/sessions.md: writers wait for the write lock until their timeout.
+    # docs/concepts/transactions.md#sessions: writers wait for the write lock until their timeout.
     run.allow(run.machines, "write", ["SQLITE_BUSY"])
     victim.migrate("0002")
     run.end_permissions()
@@ -226,7 +226,7 @@ def hung_disk(run, victim):
     run.allow([victim], "django", ["SQLITE_IOERR", COMMIT_UNKNOWN])
     allow_conflicts(run, victim)
     run.allow([victim], "standby", REPLACED)
-    # "When a node is slow" in docs/concepts/high-availability.md
+    # "When a node is slow" in docs/guides/operations.md
     seconds = 5 if victim.status()["state"] == "leader" else 3
     victim.hung_flag.touch()
     outage(run, victim, DISK_TAKEOVER, seconds)

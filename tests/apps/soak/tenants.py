@@ -5,7 +5,7 @@ import time
 
 from .shop import tenant_names
 
-# docs/concepts/embedding.md: a database is closed after 5 idle seconds. The rest is a margin.
+# docs/reference/limits.md: a database is closed after 5 idle seconds. The rest is a margin.
 IDLE_SECONDS = 15
 BUSY = 10
 # The busy tenants, a tenant that only the device writes to, and some others.

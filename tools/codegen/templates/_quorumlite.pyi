@@ -67,7 +67,7 @@ class Row(Sequence[Any]):
         """Convert the row to a dataclass, named tuple, pydantic model or similar class.
 
         Each field takes the column of its name, in the form that its annotation asks for. Other
-        columns are ignored. See docs/guides/types.md.
+        columns are ignored. See docs/guides/queries.md#stored-forms.
 
         Raises:
             DataError: A column is missing, or its value does not fit (``SQLITE_MISMATCH``).

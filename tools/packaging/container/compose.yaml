@@ -1,4 +1,4 @@
-# Three nodes on one machine. docs/guides/containers.md shows how to create the files in secrets/.
+# Three nodes on one machine. docs/guides/deployment.md#containers shows how to create the files in secrets/.
 name: quorumlite
 
 x-node: &node

@@ -1,4 +1,4 @@
-# Three nodes. docs/guides/containers.md shows how to create the Secret "quorumlite".
+# Three nodes. docs/guides/deployment.md#containers shows how to create the Secret "quorumlite".
 apiVersion: v1
 kind: Service
 metadata:

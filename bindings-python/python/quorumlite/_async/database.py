@@ -306,7 +306,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
 
         It yields the current result, and then a new one whenever a write on any node changes it. A
         slow consumer gets only the newest result. The arguments are as for ``query``. See
-        docs/guides/live-queries.md.
+        docs/guides/changes.md#live-queries.
 
         Raises:
             ProgrammingError: The query is invalid, or becomes invalid after a schema change.
@@ -502,7 +502,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
     async def migrate(
         self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None
     ) -> MigrationReport:
-        """Apply pending migrations. See docs/guides/migrations.md.
+        """Apply pending migrations. See docs/guides/databases.md#migrations.
 
         Each migration is atomic and is applied once per cluster, even with concurrent callers. On
         return, this node reads the new schema.

@@ -119,7 +119,7 @@ class AsyncNode(AsyncDatabase, AsyncClusterMethods, AsyncNodeVerbs):
 
         It covers this handle with its databases, transactions and sessions, and replaces any
         earlier hook. It runs in the caller's thread and context, so it must be quick. Its
-        exceptions are only logged. See docs/guides/tracing.md.
+        exceptions are only logged. See docs/guides/queries.md#tracing-statements.
 
         Examples:
             >>> node.on_statement(lambda event: print(event.database, event.sql, event.error))
@@ -135,7 +135,7 @@ class AsyncNode(AsyncDatabase, AsyncClusterMethods, AsyncNodeVerbs):
     ) -> Request[AsyncLock]:
         """Acquire a cluster-wide lock.
 
-        Locks are not reentrant. A cancelled call holds nothing. See docs/guides/locks.md.
+        Locks are not reentrant. A cancelled call holds nothing. See docs/guides/changes.md#locks.
 
         Args:
             name: 1 to 255 bytes.

@@ -114,7 +114,7 @@ class FeedMethods(Handle[NativeNode]):
         """Create a feed, which keeps each later change until it is acknowledged.
 
         Repeating a definition does nothing, so every instance may call this.
-        See docs/guides/feeds.md.
+        See docs/guides/changes.md#change-feeds.
 
         Args:
             name: Identifies the feed in the cluster.

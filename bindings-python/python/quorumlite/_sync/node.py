@@ -116,7 +116,7 @@ class Node(Database, ClusterMethods, NodeVerbs):
 
         It covers this handle with its databases, transactions and sessions, and replaces any
         earlier hook. It runs in the caller's thread and context, so it must be quick. Its
-        exceptions are only logged. See docs/guides/tracing.md.
+        exceptions are only logged. See docs/guides/queries.md#tracing-statements.
 
         Examples:
             >>> node.on_statement(lambda event: print(event.database, event.sql, event.error))
@@ -130,7 +130,7 @@ class Node(Database, ClusterMethods, NodeVerbs):
     def lock(self, name: str, ttl: float | None = None, *, timeout: float | None = None) -> Lock:
         """Acquire a cluster-wide lock.
 
-        Locks are not reentrant. A cancelled call holds nothing. See docs/guides/locks.md.
+        Locks are not reentrant. A cancelled call holds nothing. See docs/guides/changes.md#locks.
 
         Args:
             name: 1 to 255 bytes.

@@ -74,7 +74,7 @@ public final class Node: Database, @unchecked Sendable {
     /// this handle with its databases, transactions and sessions, and replaces any earlier hook.
     ///
     /// The hook runs in the caller's task, so it sees that task's local values, and it may run in
-    /// several tasks at once. An error that it throws is only logged. See docs/guides/tracing.md.
+    /// several tasks at once. An error that it throws is only logged. See docs/guides/queries.md#tracing-statements.
     ///
     /// ```swift
     /// node.onStatement { event in print(event.sql, event.duration) }

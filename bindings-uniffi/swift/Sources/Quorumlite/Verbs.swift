@@ -551,7 +551,7 @@ extension Node {
     ///
     /// It returns when the cluster has recorded the change. The leader then encrypts all
     /// uploads with the new key, and begins a full backup. Earlier backups still need the old
-    /// key. See docs/guides/encryption.md.
+    /// key. See docs/guides/backups.md#rotate-the-key.
     ///
     /// Durations are in seconds.
     ///

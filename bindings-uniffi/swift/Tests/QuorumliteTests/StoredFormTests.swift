@@ -2,7 +2,7 @@ import Foundation
 import Quorumlite
 import XCTest
 
-/// Dates, UUIDs and vectors, as docs/guides/types.md describes them.
+/// Dates, UUIDs and vectors, as docs/guides/queries.md#stored-forms describes them.
 final class StoredFormTests: NodeTestCase {
     /// 2027-01-04 12:30:00 in UTC.
     private let noon: TimeInterval = 1_799_065_800

@@ -83,7 +83,7 @@ async fn serve(mut keys: Vec<String>) -> (Archive, impl Fn() -> usize) {
 }
 
 fn assert_guide_has(row: &str) {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/guides/backups.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/limits.md");
     assert!(std::fs::read_to_string(path).unwrap().replace(',', "").contains(row), "{row}");
 }
 

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use crate::datetime;
 
 /// A value as SQLite stores it (<https://www.sqlite.org/datatype3.html>). Times, UUIDs and float
-/// vectors convert to the same stored form in every language (`docs/guides/types.md`).
+/// vectors convert to the same stored form in every language (`docs/guides/queries.md`).
 #[derive(Debug, Clone, PartialEq, Default)]
 pub enum Value {
     /// NULL.

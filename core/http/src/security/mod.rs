@@ -1,4 +1,4 @@
-//! Who may send which request. `docs/reference/http-security.md` describes the rules for operators.
+//! Who may send which request. `docs/reference/http.md` describes the rules for operators.
 
 pub mod auth;
 pub mod browser;

@@ -1,5 +1,5 @@
 //! Resource use does not grow with history. An idle node's log, directory and memory stay within
-//! bounds set by its options and data (`docs/guides/operations.md`).
+//! bounds set by its options and data (`docs/reference/limits.md#storage`).
 
 use std::path::Path;
 use std::time::Duration;

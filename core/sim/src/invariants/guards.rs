@@ -1,5 +1,5 @@
 //! A write with a lock's guard or fence commits only while that holder has the lock
-//! (`docs/guides/locks.md`; Kleppmann, "How to do distributed locking", 2016). A token is the log
+//! (`docs/guides/changes.md`; Kleppmann, "How to do distributed locking", 2016). A token is the log
 //! index of its acquisition.
 
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
 //! Faults that let a member answer heartbeats and renew its leases, but not make progress. Each
-//! checks a figure of `docs/concepts/high-availability.md`.
+//! checks a figure of `docs/reference/limits.md#failover`.
 
 use std::thread::{scope, sleep};
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! A live query never goes back, and ends with the latest result, across snapshots and repairs too
-//! (`docs/guides/live-queries.md`).
+//! (`docs/guides/changes.md#live-queries`).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! A sound majority keeps committing while one member is slow, although that member's application
-//! writes too. Its status names the member at fault (`docs/concepts/high-availability.md`).
+//! writes too. Its status names the member at fault (`docs/guides/operations.md`).
 
 use std::thread::{scope, sleep};
 use std::time::Duration;

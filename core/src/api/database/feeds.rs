@@ -1,4 +1,4 @@
-//! Creating, listing and opening change feeds. See `docs/guides/feeds.md`.
+//! Creating, listing and opening change feeds. See `docs/guides/changes.md#change-feeds`.
 
 use std::time::Duration;
 

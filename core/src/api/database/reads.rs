@@ -147,7 +147,7 @@ impl Database {
 
     /// Starts a live query, which yields its result at once and again whenever a write on any node
     /// has changed it. A slow consumer gets only the newest result. Results include this handle's
-    /// earlier writes. See `docs/guides/live-queries.md`.
+    /// earlier writes. See `docs/guides/changes.md#live-queries`.
     ///
     /// ```
     /// # use quorumlite::{Config, Node, params};

@@ -36,7 +36,7 @@ impl Node {
     ///
     /// It returns when the cluster has recorded the change. The leader then encrypts all uploads with
     /// the new key, and begins a full backup. Earlier backups still need the old key. See
-    /// docs/guides/encryption.md.
+    /// docs/guides/backups.md#rotate-the-key.
     ///
     /// # Errors
     /// `Config` (`CONFIG_INVALID`) if this node has no key or the one that is in use already, or a member

@@ -184,13 +184,13 @@ Examples:
     /// Make the new key of the members the key of the automatic backups.
     ///
     /// First restart all members with that key, and with the previous one in
-    /// QUORUMLITE_BACKUP_OLD_KEYS. See docs/guides/encryption.md.
+    /// QUORUMLITE_BACKUP_OLD_KEYS. See docs/guides/backups.md#rotate-the-key.
     #[command(after_help = "Example:\n  quorumlite rotate-backup-key data/n1")]
     RotateBackupKey(NodeArgs),
     /// Print changes as they are committed, one JSON object per line.
     ///
     /// Without --feed, this creates a temporary feed and drops it on exit. See
-    /// docs/guides/feeds.md.
+    /// docs/guides/changes.md#change-feeds.
     #[command(after_help = "\
 Examples:
   quorumlite changes data/app --table person

@@ -1,4 +1,5 @@
-//! The loadable SQLite extension `quorumlite`: the VFS without a node (`docs/guides/extension.md`).
+//! The loadable SQLite extension `quorumlite`: the VFS without a node
+//! (`docs/reference/applications.md`).
 //!
 //! `quorumlite-vfs` exports the entry point that SQLite calls. This crate adds those for the
 //! programs in which `quorumlite run` cannot call `load_extension`, so that one small library

@@ -30,7 +30,7 @@ def describe(error):
 
 
 def code_of(error):
-    """The cases under "Errors" in docs/guides/existing-applications.md."""
+    """The cases under "Errors" in docs/guides/files.md."""
     if isinstance(error, OSError) and error.errno:
         return errno.errorcode[error.errno]
     number = getattr(error, "sqlite_errorcode", None)

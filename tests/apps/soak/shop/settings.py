@@ -1,4 +1,4 @@
-"""The database is set up as in docs/guides/django.md."""
+"""The database is set up as in docs/guides/frameworks.md#django."""
 
 import json
 import os

@@ -55,7 +55,7 @@ error_codes! {
         /// needs more than 256 MiB.
         ///
         /// Fix the statement or the line that the message names. Send several statements with
-        /// `execute_batch` or as a script. See `docs/concepts/sessions.md#scripts`.
+        /// `execute_batch` or as a script. See `docs/concepts/transactions.md#scripts`.
         SqlInvalid = "SQL_INVALID",
 
         /// The text, or every item of the batch, has no statement.
@@ -93,7 +93,7 @@ error_codes! {
         /// acknowledged a position twice.
         ///
         /// Roll back, discard the unacknowledged commits, and read the next one. See
-        /// `docs/guides/feeds.md#standbys-and-takeover`.
+        /// `docs/guides/changes.md#standbys-and-takeover`.
         ConflictFeed = "CONFLICT_FEED",
 
         /// The cluster no longer knows whether it applied this write in the outbox: it was added
@@ -123,7 +123,7 @@ error_codes! {
         /// A lock was lost before its release; a write that it guarded was not applied.
         ///
         /// Acquire it again, and check what changed meanwhile. See
-        /// `docs/guides/locks.md#losing-a-lock`.
+        /// `docs/guides/changes.md#losing-a-lock`.
         LockLost = "LOCK_LOST",
     }
 
@@ -295,7 +295,7 @@ error_codes! {
         /// A read, a lock or `flush` timed out, or a write timed out before it was sent and has no
         /// effect.
         ///
-        /// Retry, or raise the timeout. See `docs/guides/locks.md`.
+        /// Retry, or raise the timeout. See `docs/guides/changes.md#locks`.
         Timeout = "TIMEOUT",
 
         /// The caller has cancelled the read, or closed the stream.
@@ -346,14 +346,14 @@ error_codes! {
 
         /// The call has met one of the limits on concurrent work. Nothing was applied.
         ///
-        /// Retry later, or do less at once. See `docs/reference/errors.md#limits`.
+        /// Retry later, or do less at once. See `docs/reference/limits.md#concurrent-calls`.
         BusyLimit = "BUSY_LIMIT",
 
         /// The changes of the write do not fit into the feed that the message names. Nothing was
         /// applied.
         ///
         /// Let the feed's consumer catch up, write less at once, or drop the feed. See
-        /// `docs/guides/feeds.md#the-size-limit`.
+        /// `docs/guides/changes.md#the-size-limit`.
         BusyFeedFull = "BUSY_FEED_FULL",
 
         /// A transaction exceeded its `idle_timeout` (5 s) or `total_timeout` (60 s), or a stream
@@ -378,7 +378,8 @@ error_codes! {
         /// A feed has an invalid name, table, size limit, URL or position, a consumer was opened for
         /// a feed with a webhook, or a write has renamed a table that a feed lists.
         ///
-        /// Correct the argument that the message names, or drop the feed. See `docs/guides/feeds.md`.
+        /// Correct the argument that the message names, or drop the feed. See
+        /// `docs/guides/changes.md#change-feeds`.
         ConfigFeed = "CONFIG_FEED",
 
         /// The database or the backup file already exists, or a feed with this name has other
@@ -395,14 +396,14 @@ error_codes! {
         /// The feed has discarded its changes: it is `lossy`, and exceeded its size limit or had a
         /// table renamed, or a commit was damaged.
         ///
-        /// Drop it and create it with a snapshot. See `docs/guides/feeds.md#the-size-limit`.
+        /// Drop it and create it with a snapshot. See `docs/guides/changes.md#the-size-limit`.
         ConfigFeedLost = "CONFIG_FEED_LOST",
 
         /// The migrations are unreadable, have a missing or duplicated version, or differ from
         /// those that were applied.
         ///
         /// Restore the migration that the message names, and put changes into a new one. See
-        /// `docs/guides/migrations.md`.
+        /// `docs/guides/databases.md#migrations`.
         ConfigMigration = "CONFIG_MIGRATION",
 
         /// This user may not read and write the data directory, or its file system is read-only.
@@ -490,7 +491,7 @@ error_codes! {
         /// has changed since its import.
         ///
         /// Check the file that the message names. See
-        /// `docs/guides/import-export.md#starting-from-a-file`.
+        /// `docs/guides/databases.md#starting-from-a-file`.
         ConfigLoad = "CONFIG_LOAD",
 
         /// A `--database` of `run` is invalid or differs from the running node's, the extension is
@@ -629,7 +630,7 @@ error_codes! {
         /// rebuilds a table at the cost of child rows.
         ///
         /// Use `transaction()`, `migrate()`, a session or a driver, as the message says. See
-        /// `docs/concepts/sessions.md`.
+        /// `docs/concepts/transactions.md#sessions`.
         ForbiddenStatement = "FORBIDDEN_STATEMENT",
 
         /// The program at a member's address belongs to another cluster, or does not support this

@@ -1,4 +1,4 @@
-//! Webhooks: the leader sends a feed's records to an HTTP endpoint (`docs/guides/webhooks.md`).
+//! Webhooks: the leader sends a feed's records to an HTTP endpoint (`docs/guides/changes.md`).
 //!
 //! This module builds and posts the requests, and `crate::feeds` decides what to send.
 //! `Database::create_feed` calls [`validate`].

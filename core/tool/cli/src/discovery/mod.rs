@@ -34,7 +34,7 @@ const UPDATE_INTERVAL: Duration = Duration::from_secs(5);
 pub struct DiscoveryArgs {
     /// Find the other nodes through a key, such as `consul://127.0.0.1:8500/app` or
     /// `etcd://10.0.0.1:2379,10.0.0.2:2379/app`. With --bootstrap-expect, the first nodes form the
-    /// cluster. See docs/guides/discovery.md.
+    /// cluster. See docs/guides/deployment.md.
     #[arg(long, value_name = "URL", requires = "listen", conflicts_with_all = ["join", "peers"])]
     #[arg(hide_short_help = true, help_heading = "Node options")]
     discovery: Option<String>,

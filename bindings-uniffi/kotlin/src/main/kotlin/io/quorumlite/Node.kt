@@ -83,7 +83,7 @@ public class Node internal constructor(handle: NativeNode) : NodeVerbs(handle), 
      * Calls [hook] after each statement, batch, script and commit, or stops with `null`. It covers this handle with its
      * databases, transactions and sessions, and blocking connections that were opened on them. It replaces any earlier
      * hook, and runs in the caller's coroutine. Its exceptions are only printed to standard error. See
-     * docs/guides/tracing.md.
+     * docs/guides/queries.md#tracing-statements.
      *
      * ```kotlin
      * node.onStatement { event -> println("${event.sql} took ${event.duration}") }

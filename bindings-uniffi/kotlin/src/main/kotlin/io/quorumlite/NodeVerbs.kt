@@ -198,7 +198,7 @@ public abstract class NodeVerbs internal constructor(node: NativeNode) : Databas
      *
      * It returns when the cluster has recorded the change. The leader then encrypts all uploads
      * with the new key, and begins a full backup. Earlier backups still need the old key. See
-     * docs/guides/encryption.md.
+     * docs/guides/backups.md#rotate-the-key.
      *
      * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) if this node
      * has no key or the one that is in use already, or a member is not known to have it;

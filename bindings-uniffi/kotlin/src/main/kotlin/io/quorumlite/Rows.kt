@@ -46,7 +46,7 @@ public class Row internal constructor(
      *
      * The types are [Long], [Int], [Short], [Byte], [Boolean], [Double], [Float], [String], [ByteArray], [FloatArray],
      * `Instant`, `OffsetDateTime`, `ZonedDateTime`, `LocalDate` and `UUID`. [Any] gives the stored value. See
-     * docs/guides/types.md.
+     * docs/guides/queries.md#stored-forms.
      *
      * @throws QuorumliteException.Sql if the value does not fit the type (`SQLITE_MISMATCH`).
      */

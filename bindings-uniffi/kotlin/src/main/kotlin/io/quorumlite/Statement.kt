@@ -6,7 +6,7 @@ package io.quorumlite
  *
  * A parameter is `null`, a [Boolean] (stored as 0 or 1), an integer that fits in a [Long], a
  * [Float], [Double], [String] or [ByteArray]. An `Instant`, `OffsetDateTime` or `ZonedDateTime` is stored as text in
- * UTC, a `LocalDate` or `UUID` as text, and a [FloatArray] as a BLOB (docs/guides/types.md). Running a statement with
+ * UTC, a `LocalDate` or `UUID` as text, and a [FloatArray] as a BLOB (docs/guides/queries.md). Running a statement with
  * any other value throws [IllegalArgumentException].
  *
  * @property sql exactly one SQL statement.

@@ -1,4 +1,4 @@
-// The stored form of the values that are not one of SQLite's five types (docs/guides/types.md).
+// The stored form of the values that are not one of SQLite's five types (docs/guides/queries.md#stored-forms).
 
 package io.quorumlite
 

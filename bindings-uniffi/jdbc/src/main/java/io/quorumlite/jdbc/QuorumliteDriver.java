@@ -12,7 +12,7 @@ import org.sqlite.JDBC;
  * sqlite-jdbc's driver, for {@code jdbc:quorumlite:DIR?options}. {@link DriverManager} finds it on the class path.
  *
  * <p>The options are those of a node, such as {@code listen}, and sqlite-jdbc's, such as {@code foreign_keys}. Both
- * can also be passed as properties, which take precedence. See docs/reference/jvm.md.
+ * can also be passed as properties, which take precedence. See docs/reference/kotlin.md#jdbc.
  */
 public final class QuorumliteDriver extends JDBC {
     static {

@@ -42,7 +42,7 @@ final class Settings {
             if (Generated.NODE_OPTIONS.contains(option[0])) {
                 node.add(pair);
             } else if (!take(option[0], option[1]) && !pair.isEmpty()) {
-                throw invalid("neither a node nor sqlite-jdbc has the option " + option[0] + ": see docs/reference/jvm.md", null);
+                throw invalid("neither a node nor sqlite-jdbc has the option " + option[0] + ": see docs/reference/kotlin.md", null);
             }
         }
         // Tools pass properties of their own, so unknown ones are not errors. Some values are not strings.

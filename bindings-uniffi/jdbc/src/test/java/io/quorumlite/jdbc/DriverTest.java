@@ -73,7 +73,7 @@ class DriverTest {
         assertEquals(code, assertThrows(SQLiteException.class, call).getResultCode());
     }
 
-    /** docs/concepts/returning.md publishes this behavior of sqlite-jdbc. */
+    /** docs/reference/compatibility.md#returning-and-failed-commits publishes this behavior of sqlite-jdbc. */
     @Test
     void onlyReadingAllReturnedRowsReportsAFailedCommit() throws SQLException {
         String insert = "INSERT INTO t VALUES (zeroblob(100000)) RETURNING 7";
