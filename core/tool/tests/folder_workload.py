@@ -20,9 +20,13 @@ ROOT = Path("data/files")
 ID_BYTES = 16
 SIZES = [ID_BYTES, 100, 5_000, 65_536, 70_000, 400_000]
 MAX_UPLOADS = 60
+# A commit waits until `run` has caught up with the moves, which a busy machine may never do. So the
+# mover pauses after this many without a new upload.
+MAX_MOVES = 200
 
 seed, acknowledgements = sys.argv[1], os.open(sys.argv[2], os.O_WRONLY | os.O_APPEND)
 is_stopping = threading.Event()
+has_uploaded = threading.Event()
 # The uploads that no thread is using, by ID. The mover holds the lock while it renames a folder.
 uploads: dict[str, Path] = {}
 lock = threading.Lock()
@@ -87,6 +91,7 @@ def upload(choices: random.Random) -> None:
                 uploads[key] = path
             db.execute("INSERT INTO upload VALUES (?, ?)", (key, size))
         os.write(acknowledgements, f"added {key}\n".encode())
+        has_uploaded.set()
 
         if len(uploads) > MAX_UPLOADS:
             key = db.execute("SELECT key FROM upload ORDER BY random()").fetchone()[0]
@@ -115,8 +120,15 @@ def count(choices: random.Random) -> None:
 
 def move(choices: random.Random) -> None:
     """Move uploads and their folders about, without any commit."""
+    moves = 0
     while not is_stopping.is_set():
         time.sleep(choices.random() * 0.004)
+        if has_uploaded.is_set():
+            has_uploaded.clear()
+            moves = 0
+        if moves == MAX_MOVES:
+            continue
+        moves += 1
         with lock:
             if not uploads:
                 continue
