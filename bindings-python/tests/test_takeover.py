@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -164,6 +165,7 @@ def test_an_owner_that_closes_at_once_still_waits_for_interrupted_commits(
     writer = start(INTERRUPTED_WRITER)
     # Otherwise the writer would become the next owner.
     writer.send_signal(signal.SIGSTOP)
+    os.waitpid(writer.pid, os.WUNTRACED)
     owner.kill()
     owner.wait()
 
