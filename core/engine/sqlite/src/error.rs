@@ -78,7 +78,8 @@ pub fn deferred_violation() -> Error {
 pub fn write_in_query() -> Error {
     Error::new(
         ErrorCode::ForbiddenWriteInQuery,
-        "query() only reads, and this statement writes: send it with execute()",
+        "this statement writes, but query() and read-only transactions and sessions only read: \
+         send it with execute(), outside those",
     )
 }
 
