@@ -6,7 +6,7 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from deployments import Deployment, LoadCommand, Member, rows_in, write_plain
+from deployments import QUESTION, Deployment, LoadCommand, Member, rows_in, write_plain
 from disks import small_disk
 from machines import eventually
 from problems import problem
@@ -76,9 +76,13 @@ def test_a_reused_name_stays_refused_after_a_failover(deployment: Deployment, ch
     assert not second.is_healthy()
     if choice == "undo":
         LoadCommand.parse(second, problem(second.status(), "DATABASE_UNUSABLE")).run()
+        first.spawn()
+        first.until_line(QUESTION)
+        assert [rows_in(file) for file in first.kept()] == [[7]]
+        first.call("reject", first.node)
     else:
         (first.data / "app.db").unlink()
-    deployment.start()
+        deployment.start()
     eventually(lambda: all(member.is_healthy() for member in deployment.members))
     second.write([2])
     deployment.until_files([1, 2] if choice == "undo" else [2])

@@ -218,7 +218,7 @@ def test_jdbc() -> None:
 @slow
 def test_go() -> None:
     require("go")
-    example = PROGRAMS.parents[2] / "examples/go"
+    example = PROGRAMS.parents[3] / "examples/go"
     for source in PROGRAMS / "calls.go", example / "go.mod", example / "go.sum":
         shutil.copy(source, ".")
     call("env", "-u", "XDG_CACHE_HOME", "go", "build", "-tags", "libsqlite3", "-o", "calls")
@@ -230,7 +230,7 @@ def test_rust(monkeypatch: pytest.MonkeyPatch) -> None:
     """The program links the system's SQLite, so that `run` reaches it without our crate."""
     require("cargo", "pkg-config")
     monkeypatch.setenv("LIBSQLITE3_SYS_USE_PKG_CONFIG", "1")
-    target = Path(os.environ.get("CARGO_TARGET_DIR", PROGRAMS.parents[2] / "target"), "single-row")
+    target = Path(os.environ.get("CARGO_TARGET_DIR", PROGRAMS.parents[3] / "target"), "single-row")
     shutil.copytree(PROGRAMS / "rust", "rust")
     call("cargo", "build", "--manifest-path", "rust/Cargo.toml", "--target-dir", target)
     check(target / "debug/calls", silent=["query_row", "get_result", "fetch_one", "query_one_raw"])
