@@ -131,17 +131,19 @@ test("a wildcard address cannot be advertised", async (t) => {
 test("output to closed standard streams does not reach data files", async (t) => {
   const dir = join(directory(t), "n");
   const ended = await program(
-    `import { closeSync, writeSync } from "node:fs";
+    `import { closeSync, fstatSync, writeSync } from "node:fs";
      import { open } from "quorumlite";
      ${write}
      const [dir] = process.argv.slice(1);
      const close = (standard) => { try { closeSync(standard); } catch {} };
+     // Another thread may be reading a file under that number.
+     const isDevice = (standard) => { try { return fstatSync(standard).isCharacterDevice(); } catch {} };
      await (await open(dir)).close(); // what the runtime needs is open
      [0, 1, 2].forEach(close);
      const node = await open(dir, ${JSON.stringify(SMALL_LOG)});
      await node.execute("CREATE TABLE t(a)");
      for (let i = 0; i < 30; i++) {
-       [1, 2].forEach(close); // for the next segment of the log
+       [1, 2].filter(isDevice).forEach(close); // for the next segment of the log
        await write(node);
        for (const standard of [1, 2]) {
          try { writeSync(standard, "a message that must not destroy the log"); } catch {}

@@ -7,6 +7,8 @@ import com.sun.jna.Native
 import io.quorumlite.ffi.Cancellation
 import io.quorumlite.ffi.openNodes
 import java.io.File
+import java.nio.file.Files
+import java.nio.file.Path
 import java.util.concurrent.CyclicBarrier
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.delay
@@ -58,14 +60,17 @@ internal object Host {
         val node = Quorumlite.open(Config("$dir/n", maxLogBytes = 4L shl 20))
         node.execute("CREATE TABLE t(a)")
         repeat(30) {
-            // For the next segment of the log.
-            for (standard in 1..2) system.close(standard)
+            // For the next segment of the log. Another thread may be reading a file under that number.
+            for (standard in 1..2) if (isNullDevice(standard)) system.close(standard)
             node.execute("INSERT INTO t VALUES (?)", ByteArray(100_000) { 1 })
             println("a message that must not destroy the log")
             java.lang.System.err.println("a message that must not, either")
         }
         node.shutdown()
     }
+
+    private fun isNullDevice(descriptor: Int) =
+        runCatching { Files.isSameFile(Path.of("/dev/fd/$descriptor"), Path.of("/dev/null")) }.getOrDefault(false)
 
     /** Prints whether our threads exist, and those that do not block SIGTERM. */
     private suspend fun signals(dir: String) {
