@@ -23,8 +23,8 @@ impl State {
         {
             _ = self.roll_back();
             let message = "the leader runs the transactions of a device with a token or offline_writes, so one that \
-                           writes cannot combine temporary and replicated tables. Nothing was \
-                           applied: use WITH or parameters";
+                           writes cannot combine the database's tables with temporary or attached \
+                           ones in a statement. Nothing was applied: use WITH or parameters";
             return Err(Error::new(ErrorCode::ForbiddenStatement, message));
         } else if record
             .is_some_and(|record| record.has_writes && (record.needs_connection || has_extensions))

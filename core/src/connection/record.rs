@@ -10,7 +10,8 @@ use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{
-    Access, Connection, Control, Digest, Limits, Observed, Outcome, Schema, Step, digest_error,
+    Access, AttachedUse, Connection, Control, Digest, Limits, Observed, Outcome, Schema, Step,
+    digest_error,
 };
 use quorumlite_vfs::{CONDITIONS_TABLE, with_recorded};
 
@@ -30,7 +31,8 @@ pub(super) struct Record {
     /// A statement may set `last_insert_rowid()` when it runs again.
     pub(super) may_set_rowid: bool,
     pub(super) changes_schema: bool,
-    /// A statement uses both temporary and replicated tables, so the leader cannot run it.
+    /// A statement combines the database's tables with temporary or attached ones, so the leader
+    /// cannot run it.
     pub(super) needs_connection: bool,
     is_on_device: bool,
     /// It will commit to the outbox.
@@ -81,7 +83,9 @@ impl Record {
             .as_ref()
             .is_some_and(|pragma| !pragma.is_stored() && pragma.name != "defer_foreign_keys");
         let is_only_temporary = access.uses_temporary && !access.writes_main();
-        let is_local = is_no_op || is_only_temporary || is_local_pragma;
+        let attached = connection.attached_use(&statement.sql, access);
+        let is_only_attached = attached == AttachedUse::Alone;
+        let is_local = is_no_op || is_only_temporary || is_only_attached || is_local_pragma;
         let is_offline_write = self.is_offline && (self.has_writes || access.writes_main());
         let hides_key =
             is_offline_write && self.check_offline(connection, &statement.sql, limits)?;
@@ -130,6 +134,7 @@ impl Record {
         self.needs_connection |= access.uses_temporary
             && (access.writes_main() || !access.tables.is_empty())
             || connection.hides_temporary(access);
+        self.needs_connection |= attached == AttachedUse::Combined;
         let step =
             Step { timestamp_us, seed, seen, tables: access.tables.iter().cloned().collect() };
         let counts = result.as_ref().ok().map(|result| result.counts.clone());

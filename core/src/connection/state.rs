@@ -234,6 +234,7 @@ impl State {
                 connection.set_policy(scope, sql.origin);
                 connection.set_busy_timeout(self.busy_timeout);
                 connection.native().set_speculative(sql.is_always_optimistic());
+                connection.native().set_only_reads_attached(sql.is_always_optimistic());
                 (Source::Own(connection.into()), settings.or(sql.settings))
             }
             _ if sql.creates_database => {

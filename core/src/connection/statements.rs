@@ -132,6 +132,9 @@ impl State {
             return Ok(None);
         }
         let access = connection.access(&statement.sql, limits)?;
+        if access.changes_attached && self.is_always_optimistic() {
+            return Err(write_to_attached());
+        }
         self.status.has_temporary |= access.uses_temporary;
         self.status.has_extensions |= access.attaches;
         if let Some(Open { mode, record: Some(record), .. }) = &self.open {
@@ -230,6 +233,12 @@ impl State {
         }
         fetched
     }
+}
+
+fn write_to_attached() -> Error {
+    let message = "a device with a token or offline_writes can only read an attached database: \
+                   write through database(name)";
+    Error::new(ErrorCode::ForbiddenStatement, message)
 }
 
 fn control_in_batch() -> Error {

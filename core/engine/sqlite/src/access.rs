@@ -6,7 +6,7 @@ use std::ffi::c_int;
 use rusqlite::ffi;
 
 use crate::authorizer::Action;
-use crate::sql::{Pragma, starts_with};
+use crate::sql::{Pragma, is_one_of, starts_with};
 
 /// A statement that controls transactions. Savepoints have their name in lower case.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,8 +27,15 @@ pub struct Access {
     /// Present if it is a PRAGMA. This comes from its tokens, because the authorizer also reports
     /// the PRAGMAs that a virtual table runs when it is first used.
     pub pragma: Option<Pragma>,
-    /// Whether it is an ATTACH.
+    /// Whether it is an ATTACH or a DETACH.
     pub attaches: bool,
+    /// Whether it changes rows or objects in an attached database.
+    pub changes_attached: bool,
+    /// Whether it uses a table that is known to be in an attached database.
+    pub(crate) names_attached: bool,
+    /// The other ones among [`Access::tables`]. SQLite does not say where a table is if a statement
+    /// reads none of its columns.
+    pub(crate) other_tables: BTreeSet<String>,
     /// Whether it calls `last_insert_rowid()`, even through a view or a trigger.
     pub reads_last_rowid: bool,
     /// The same for `changes()`.
@@ -91,7 +98,7 @@ impl Access {
             (ffi::SQLITE_PRAGMA, pragma) => {
                 self.lists_files |= pragma.eq_ignore_ascii_case("database_list");
             }
-            (ffi::SQLITE_ATTACH, _) => self.attaches = true,
+            (ffi::SQLITE_ATTACH | ffi::SQLITE_DETACH, _) => self.attaches = true,
             (ffi::SQLITE_FUNCTION, _) => {
                 self.reads_last_rowid |= action.second == Some("last_insert_rowid");
                 self.reads_changes |= action.second == Some("changes");
@@ -106,6 +113,13 @@ impl Access {
             self.changes_schema |= action.first == "sqlite_master";
         }
         let is_table = action.changes_rows() || action.code == ffi::SQLITE_READ;
+        if is_table && !is_one_of(action.database, &["", "main", "temp"]) {
+            self.names_attached = true;
+            self.changes_attached |= action.changes_rows();
+        } else if is_table && action.database != "temp" && !self.other_tables.contains(action.first)
+        {
+            self.other_tables.insert(action.first.to_owned());
+        }
         if is_table
             && action.database != "temp"
             && !starts_with(action.first, "sqlite_")

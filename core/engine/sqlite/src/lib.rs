@@ -49,8 +49,8 @@ pub use access::{Access, Control};
 pub use admission::{Deadline, DescriptorPermit, Patience, Permit, Turn, Turns};
 pub use batch::{Ran, Request, Requirement};
 pub use connection::{
-    Connection, Cursor, INLINE_TIMEOUT, Limits, MAX_INLINE_BYTES, MAX_RESULT_BYTES, Outcome,
-    initialize,
+    AttachedUse, Connection, Cursor, INLINE_TIMEOUT, Limits, MAX_INLINE_BYTES, MAX_RESULT_BYTES,
+    Outcome, initialize,
 };
 pub use copy::with_sequences;
 pub use deferred::{Clock, Deferred, InsertedKeys, WrittenRows, failed_dependency};

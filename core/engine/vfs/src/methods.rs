@@ -54,13 +54,23 @@ pub(crate) struct Sqlite {
     extend: Option<Extend>,
     /// Set until the connection has got our default for `secure_delete`.
     lacks_secure_delete: bool,
+    /// Set until the file's first lock.
+    is_new: bool,
     busy_handler: Option<(unsafe extern "C" fn(*mut c_void) -> c_int, *mut c_void)>,
 }
 
 impl Sqlite {
     pub(crate) fn new(api: &'static Api, has_shared_cache: bool, extend: Option<Extend>) -> Sqlite {
         let db = std::ptr::null();
-        Sqlite { api, db, has_shared_cache, extend, lacks_secure_delete: true, busy_handler: None }
+        Sqlite {
+            api,
+            db,
+            has_shared_cache,
+            extend,
+            lacks_secure_delete: true,
+            is_new: true,
+            busy_handler: None,
+        }
     }
 
     fn running(&self) -> impl Iterator<Item = crate::api::Running<'_>> {
@@ -191,6 +201,27 @@ unsafe fn extend_if_needed(handle: *mut sqlite3_file) {
         {
             // After a failure, a statement that needs them says that they are missing.
             extend(api, db);
+        }
+    }
+}
+
+/// Gives an attached database the options of the main one, at its first lock. ATTACH takes that to
+/// read the schema, so a PRAGMA on the attached database comes later.
+///
+/// # Safety
+/// As for [`extend_if_needed`].
+unsafe fn inherit_if_attached(handle: *mut sqlite3_file) {
+    // SAFETY: see above. The connection is open, this thread holds its mutex, and the two files
+    // differ.
+    unsafe {
+        if let Some((attached, sqlite)) = Handle::database(handle)
+            && std::mem::take(&mut sqlite.is_new)
+            && let Some(&db) = sqlite.db.as_ref()
+            && let Some(main) = main_file(sqlite.api.file_control, db)
+            && main != handle
+            && let Some((main, _)) = Handle::database(main)
+        {
+            attached.connection.inherit(&main.connection);
         }
     }
 }
@@ -370,6 +401,7 @@ unsafe extern "C" fn file_size(handle: *mut sqlite3_file, size: *mut sqlite3_int
 unsafe extern "C" fn lock(handle: *mut sqlite3_file, level: c_int) -> c_int {
     // SAFETY: see the top of the file.
     unsafe {
+        inherit_if_attached(handle);
         extend_if_needed(handle);
         secure_delete_by_default(handle);
         on_database(handle, |database, sqlite| database.lock(level, sqlite))

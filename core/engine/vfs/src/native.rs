@@ -56,19 +56,28 @@ impl Native {
         self.connection().is_speculative = is_speculative;
     }
 
+    /// Says that the caller refuses writes to the node's databases that it attaches from now on.
+    /// They then never take the write lock, with which they would not show pending writes.
+    pub fn set_only_reads_attached(&mut self, only_reads: bool) {
+        self.connection().only_reads_attached = only_reads;
+    }
+
     /// Whether later transactions on a device read the pending writes of its outbox.
     pub fn set_shows_pending_writes(&mut self, shows_pending_writes: bool) {
         self.connection().shows_pending_writes = shows_pending_writes;
     }
 
-    /// Whether the transaction of `db` reads pending writes. A running statement can ask that.
+    /// Whether the transaction of `db` reads pending writes, in any of its databases. A running
+    /// statement can ask that.
     ///
     /// # Safety
     /// `db` must be an open connection of the bundled SQLite, which is not in a call.
     pub unsafe fn reads_pending_writes(db: *mut sqlite3) -> bool {
         // SAFETY: see above.
-        let main = unsafe { Handle::main_of(ffi::sqlite3_file_control, db) };
-        main.is_some_and(|connection| connection.has_overlay())
+        unsafe {
+            let main = Handle::main_of(ffi::sqlite3_file_control, db);
+            main.into_iter().chain(attached(db)).any(|connection| connection.has_overlay())
+        }
     }
 
     /// Takes a snapshot, and returns its state. Until [`Native::end_draft`], all transactions read
@@ -117,19 +126,9 @@ impl Native {
     /// # Safety
     /// `db` must be an open connection of the bundled SQLite, which is not in a call.
     pub unsafe fn stop_blocking_in_attached(db: *mut sqlite3) {
-        // The main and the temporary database come first.
-        for position in 2.. {
-            // SAFETY: see above. The name is valid until the next DETACH.
-            unsafe {
-                let name = ffi::sqlite3_db_name(db, position);
-                if name.is_null() {
-                    return;
-                }
-                let file = file_of(ffi::sqlite3_file_control, db, CStr::from_ptr(name));
-                if let Some((database, _)) = file.and_then(|file| Handle::database(file)) {
-                    database.connection.client.never_blocks = true;
-                }
-            }
+        // SAFETY: see above.
+        for connection in unsafe { attached(db) } {
+            connection.client.never_blocks = true;
         }
     }
 
@@ -187,4 +186,19 @@ impl Native {
         let reply = self.connection().call(Call::IsLockWanted(Empty {}));
         reply.map_or(true, |reply| reply.is_lock_wanted)
     }
+}
+
+/// The replicated databases that `db` has attached.
+///
+/// # Safety
+/// `db` must be an open connection of the bundled SQLite, which is not in a call while the result
+/// is used.
+unsafe fn attached<'a>(db: *mut sqlite3) -> impl Iterator<Item = &'a mut Connection> {
+    // SAFETY: see above. The main and the temporary database come first.
+    let names = (2..).map(move |position| unsafe { ffi::sqlite3_db_name(db, position) });
+    // SAFETY: see above. A name is valid until the next DETACH.
+    names.take_while(|name| !name.is_null()).filter_map(move |name| unsafe {
+        let file = file_of(ffi::sqlite3_file_control, db, CStr::from_ptr(name))?;
+        Some(&mut Handle::database(file)?.0.connection)
+    })
 }

@@ -1,5 +1,6 @@
 //! [`Connection`]: one connection of the bundled SQLite to a replicated database.
 
+mod attached;
 mod compile;
 mod execute;
 mod facts;
@@ -26,6 +27,7 @@ use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
 use rusqlite::{OpenFlags, ffi};
 
+pub use self::attached::AttachedUse;
 use self::compile::Cached;
 pub use self::execute::{Cursor, Outcome};
 pub use self::limits::{INLINE_TIMEOUT, Limits, MAX_INLINE_BYTES, MAX_RESULT_BYTES};

@@ -63,6 +63,8 @@ pub(crate) struct Connection {
     pub(crate) access: Access,
     /// Transactions write without the lock, and their commits are discarded.
     pub(crate) is_speculative: bool,
+    /// See [`crate::Native::set_only_reads_attached`].
+    pub(crate) only_reads_attached: bool,
     /// On a device, transactions that do not take the write lock read the outbox's pending writes.
     pub(crate) shows_pending_writes: bool,
     /// The connection fails unless its database exists, so it cannot bring a dropped one back.
@@ -156,6 +158,7 @@ impl Connection {
             options: mount.options(),
             access: Access::Write,
             is_speculative: false,
+            only_reads_attached: false,
             shows_pending_writes: true,
             has_unreported_damage: false,
             must_exist: is_private && name != quorumlite_pages::FILES_DATABASE,
@@ -182,6 +185,14 @@ impl Connection {
             grant: Grant::default(),
             attachment: Attachment::default(),
             locking_mode: LockingMode::default(),
+        }
+    }
+
+    /// Makes this attached database follow the connection's `main` one, if they share a node.
+    pub(crate) fn inherit(&mut self, main: &Connection) {
+        if Arc::ptr_eq(&self.mount, &main.mount) {
+            self.options = main.options;
+            self.is_speculative = main.only_reads_attached;
         }
     }
 
