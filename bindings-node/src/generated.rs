@@ -717,6 +717,7 @@ pub struct TokenInfo {
     pub issued_at_ms: f64,
     pub expires_at_ms: Option<f64>,
     pub databases: Vec<String>,
+    pub read_only: Vec<String>,
 }
 
 impl From<quorumlite::TokenInfo> for TokenInfo {
@@ -727,6 +728,7 @@ impl From<quorumlite::TokenInfo> for TokenInfo {
             issued_at_ms: from.issued_at_ms as f64,
             expires_at_ms: from.expires_at_ms.map(|v| v as f64),
             databases: from.databases,
+            read_only: from.read_only,
         }
     }
 }

@@ -182,11 +182,40 @@ pub fn issue_token(
     rights: String,
     expires: Option<f64>,
     databases: Option<Vec<String>>,
+    read_only: Option<Vec<String>>,
     cancel: Cancel<'_>,
 ) -> Call<String> {
     let node = node.node.clone();
     Call::detached(cancel, async move {
-        node.issue_token(&name, rights.parse()?, seconds("expires", expires)?, databases).await
+        node.issue_token_with(
+            &name,
+            rights.parse()?,
+            seconds("expires", expires)?,
+            databases,
+            read_only,
+        )
+        .await
+    })
+}
+
+#[napi]
+pub fn update_token(
+    node: &NativeNode,
+    name: String,
+    rights: Option<String>,
+    databases: Option<Vec<String>>,
+    read_only: Option<Vec<String>>,
+    cancel: Cancel<'_>,
+) -> Call<()> {
+    let node = node.node.clone();
+    Call::detached(cancel, async move {
+        node.update_token(
+            &name,
+            rights.as_deref().map(str::parse).transpose()?,
+            databases,
+            read_only,
+        )
+        .await
     })
 }
 

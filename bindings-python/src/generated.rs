@@ -578,6 +578,7 @@ pub(crate) struct TokenInfo {
     pub issued_at_ms: u64,
     pub expires_at_ms: Option<u64>,
     pub databases: Vec<String>,
+    pub read_only: Vec<String>,
 }
 
 impl From<quorumlite::TokenInfo> for TokenInfo {
@@ -588,6 +589,7 @@ impl From<quorumlite::TokenInfo> for TokenInfo {
             issued_at_ms: from.issued_at_ms,
             expires_at_ms: from.expires_at_ms,
             databases: from.databases,
+            read_only: from.read_only,
         }
     }
 }
@@ -906,6 +908,7 @@ impl<'py> IntoPyObject<'py> for TokenInfo {
         dict.set_item("issued_at_ms", self.issued_at_ms)?;
         dict.set_item("expires_at_ms", self.expires_at_ms)?;
         dict.set_item("databases", self.databases)?;
+        dict.set_item("read_only", self.read_only)?;
         Ok(dict)
     }
 }

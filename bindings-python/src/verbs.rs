@@ -253,14 +253,36 @@ fn issue_token(
     rights: Any<'_, '_>,
     expires: Any<'_, '_>,
     databases: Any<'_, '_>,
+    read_only: Any<'_, '_>,
 ) -> PyResult<Operation> {
     let (call, node) = node.begin(py)?;
     let name = convert::required_text("name", name)?;
     let rights = options::parsed("rights", rights)?;
     let expires = convert::lifetime(expires)?;
     let databases = databases.extract()?;
+    let read_only = read_only.extract()?;
     Operation::start_detached(py, &call, async move {
-        node.issue_token(&name, rights, expires, databases).await.map(Success::new)
+        node.issue_token_with(&name, rights, expires, databases, read_only).await.map(Success::new)
+    })
+}
+
+#[cfg_attr(false, returns = "Any")]
+#[pyfunction]
+fn update_token(
+    py: Python<'_>,
+    node: &NativeNode,
+    name: Any<'_, '_>,
+    rights: Any<'_, '_>,
+    databases: Any<'_, '_>,
+    read_only: Any<'_, '_>,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    let rights = (!rights.is_none()).then(|| options::parsed("rights", rights)).transpose()?;
+    let databases = databases.extract()?;
+    let read_only = read_only.extract()?;
+    Operation::start_detached(py, &call, async move {
+        node.update_token(&name, rights, databases, read_only).await.map(|()| Success::Done)
     })
 }
 
@@ -332,6 +354,7 @@ pub(crate) fn add_verbs(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(members, module)?)?;
     module.add_function(wrap_pyfunction!(rotate_backup_key, module)?)?;
     module.add_function(wrap_pyfunction!(issue_token, module)?)?;
+    module.add_function(wrap_pyfunction!(update_token, module)?)?;
     module.add_function(wrap_pyfunction!(revoke_token, module)?)?;
     module.add_function(wrap_pyfunction!(tokens, module)?)?;
     module.add_function(wrap_pyfunction!(set_token, module)?)?;

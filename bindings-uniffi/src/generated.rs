@@ -665,6 +665,7 @@ pub struct TokenInfo {
     pub issued_at_ms: u64,
     pub expires_at_ms: Option<u64>,
     pub databases: Vec<String>,
+    pub read_only: Vec<String>,
 }
 
 impl From<quorumlite::TokenInfo> for TokenInfo {
@@ -675,6 +676,7 @@ impl From<quorumlite::TokenInfo> for TokenInfo {
             issued_at_ms: from.issued_at_ms,
             expires_at_ms: from.expires_at_ms,
             databases: from.databases,
+            read_only: from.read_only,
         }
     }
 }

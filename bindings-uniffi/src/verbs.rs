@@ -136,10 +136,32 @@ impl NativeNode {
         rights: Rights,
         expires: Option<f64>,
         databases: Option<Vec<String>>,
+        read_only: Option<Vec<String>>,
     ) -> Result<String> {
         let node = self.node.clone();
         detachable(async move {
-            node.issue_token(&name, rights.into(), seconds("expires", expires)?, databases).await
+            node.issue_token_with(
+                &name,
+                rights.into(),
+                seconds("expires", expires)?,
+                databases,
+                read_only,
+            )
+            .await
+        })
+        .await
+    }
+
+    pub async fn update_token(
+        &self,
+        name: String,
+        rights: Option<Rights>,
+        databases: Option<Vec<String>>,
+        read_only: Option<Vec<String>>,
+    ) -> Result<()> {
+        let node = self.node.clone();
+        detachable(async move {
+            node.update_token(&name, rights.map(Into::into), databases, read_only).await
         })
         .await
     }

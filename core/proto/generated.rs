@@ -489,7 +489,7 @@ pub struct Change {
 pub struct AdminCall {
     #[prost(
         oneof = "admin_call::Call",
-        tags = "1, 2, 3, 4, 17, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+        tags = "1, 2, 3, 4, 17, 7, 8, 9, 10, 11, 12, 13, 30, 31, 14, 15, 16"
     )]
     pub call: ::core::option::Option<admin_call::Call>,
 }
@@ -529,6 +529,11 @@ pub mod admin_call {
         /// Answered with the token as `text`.
         #[prost(message, tag = "13")]
         IssueToken(super::IssueToken),
+        /// The same with `read_only`, which an owner of 0.4 would ignore.
+        #[prost(message, tag = "30")]
+        IssueTokenWithReadOnly(super::IssueToken),
+        #[prost(message, tag = "31")]
+        UpdateToken(super::UpdateToken),
         #[prost(string, tag = "14")]
         RevokeToken(::prost::alloc::string::String),
         /// Answered with `records` of type `TokenInfo`.
@@ -610,6 +615,25 @@ pub struct IssueToken {
     pub expires_us: ::core::option::Option<u64>,
     #[prost(string, repeated, tag = "4")]
     pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "5")]
+    pub read_only: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// An absent field stays as it is.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateToken {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "2")]
+    pub rights: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "3")]
+    pub databases: ::core::option::Option<TokenPatterns>,
+    #[prost(message, optional, tag = "4")]
+    pub read_only: ::core::option::Option<TokenPatterns>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TokenPatterns {
+    #[prost(string, repeated, tag = "1")]
+    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeepVoters {

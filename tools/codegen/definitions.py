@@ -63,7 +63,7 @@ OUTPUT_FILES = {
 # Any other asynchronous method of these is generated for every language, if its types allow that.
 VERB_FILES = {"Database": "core/src/api/database/*.rs", "Node": "core/src/api/node/*.rs"}
 OWN_VERBS = {"close", "load_warnings", "sync_database"}
-ARGUMENTS = {"&str", "bool", "Option<Duration>", "Option<Vec<String>>", "Rights"}
+ARGUMENTS = {"&str", "bool", "Option<Duration>", "Option<Vec<String>>", "Rights", "Option<Rights>"}
 
 # The supported Rust types. Each target has a table with one entry for each of these kinds.
 KINDS = {
@@ -135,6 +135,7 @@ class Verb:
     errors: str
     parameters: dict[str, str]  # one of ARGUMENTS or "lifetime", by name
     result: Field | None
+    method: str  # the name in the core
 
     @property
     def is_read(self) -> bool:
@@ -255,12 +256,15 @@ def read_verb(method: rust_syntax.Function) -> Verb:
         parameters["expires"] = "lifetime"  # Unlike a timeout, it may exceed a day.
     value = method.result.unwrap("Future").unwrap("Result")
     result = None if value == UNIT else make_field("", "", value)
-    return Verb(method.name, doc, errors.removeprefix("`Closed`."), parameters, result)
+    name = method.name.removesuffix("_with")
+    return Verb(name, doc, errors.removeprefix("`Closed`."), parameters, result, method.name)
 
 
 def read_verbs(handle: str) -> list[Verb]:
+    """Rust has no optional arguments, so its `x_with` is the `x` of the other languages."""
     module = rust_syntax.read(*sorted(ROOT.glob(VERB_FILES[handle])))
-    return [read_verb(method) for method in module.methods(handle) if is_verb(method)]
+    methods = {method.name: method for method in module.methods(handle) if is_verb(method)}
+    return [read_verb(method) for name, method in methods.items() if f"{name}_with" not in methods]
 
 
 def call_fields(options: str, method: str, parameters: Collection[str] = ()) -> list[Field]:

@@ -38,6 +38,7 @@ ARGUMENTS = {
     "lifetime": ("Duration? = null", "{0}?.toDouble(kotlin.time.DurationUnit.SECONDS)"),
     "Option<Vec<String>>": ("List<String>? = null", '{0}?.let {{ addresses(it, "{0}") }}'),
     "Rights": ("Rights = Rights.READ", "{0}.toNative()"),
+    "Option<Rights>": ("Rights? = null", "{0}?.toNative()"),
 }
 # What follows `sql` in place of a `Statement`, its value in one, and the overload's comment.
 SQL_FORMS = [

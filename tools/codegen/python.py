@@ -99,6 +99,7 @@ ARGUMENTS = {
     "lifetime": "{}: float | timedelta | None = None",
     "Option<Vec<String>>": "{}: Sequence[str] | None = None",
     "Rights": '{}: Rights = "read"',
+    "Option<Rights>": "{}: Rights | None = None",
 }
 
 

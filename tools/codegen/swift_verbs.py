@@ -19,7 +19,10 @@ ARGUMENTS = {
     "lifetime": "{}: TimeInterval? = nil",
     "Option<Vec<String>>": "{}: [String]? = nil",
     "Rights": "{}: Rights = .read",
+    "Option<Rights>": "{}: Rights? = nil",
 }
+# What follows an argument that the native module takes as another type.
+CONVERSIONS = {"Rights": ".native", "Option<Rights>": "?.native"}
 
 
 def simple_verb(verb: Verb):
@@ -29,7 +32,7 @@ def simple_verb(verb: Verb):
     for parameter, rust in verb.parameters.items():
         label = camel(parameter)
         declared.append(ARGUMENTS[rust].format(label))
-        arguments.append(f"{label}: {label}.native" if rust == "Rights" else f"{label}: {label}")
+        arguments.append(f"{label}: {label}{CONVERSIONS.get(rust, '')}")
     if name.startswith("transfer"):
         declared[0] = declared[0].replace("_", "to")
 

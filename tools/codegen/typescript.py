@@ -34,6 +34,7 @@ ARGUMENTS = {
     "lifetime": ("number", 'check.duration(o.{0}, "{0}", Number.MAX_SAFE_INTEGER)'),
     "Option<Vec<String>>": ("readonly string[]", 'check.optional(o.{0}, "{0}", check.addresses)'),
     "Rights": ("types.Rights", 'check.optional(o.{0}, "{0}", check.text) ?? "read"'),
+    "Option<Rights>": ("types.Rights", 'check.optional(o.{0}, "{0}", check.text)'),
 }
 VERBS_IMPORTS = """\
 import * as check from "../arguments.js";

@@ -25,6 +25,11 @@ ARGUMENTS = {
     "lifetime": Argument("Option<f64>", 'seconds("{0}", {0})?', "convert::lifetime({0})?"),
     "Option<Vec<String>>": Argument("Option<Vec<String>>", "{0}", "{0}.extract()?"),
     "Rights": Argument("Rights", "{0}.into()", 'options::parsed("{0}", {0})?'),
+    "Option<Rights>": Argument(
+        "Option<Rights>",
+        "{0}.map(Into::into)",
+        '(!{0}.is_none()).then(|| options::parsed("{0}", {0})).transpose()?',
+    ),
 }
 
 
@@ -55,7 +60,7 @@ def work(verb: Verb, convert: Callable[[str, str], str], finish: str = "") -> st
     for name, rust in verb.parameters.items():
         argument = convert(name, rust)
         arguments.append(f"&{argument}" if rust == "&str" else argument)
-    call = f"node.{verb.name}({', '.join(arguments)}).await"
+    call = f"node.{verb.method}({', '.join(arguments)}).await"
     return f"async move {{ {call}{result_conversion(verb)}{finish} }}"
 
 
@@ -64,6 +69,8 @@ def from_uniffi(name: str, rust: str) -> str:
 
 
 def from_node(name: str, rust: str) -> str:
+    if rust == "Option<Rights>":
+        return f"{name}.as_deref().map(str::parse).transpose()?"
     return f"{name}.parse()?" if rust == "Rights" else from_uniffi(name, rust)
 
 
@@ -84,7 +91,7 @@ def node():
     yield "use napi_derive::napi;\n\nuse crate::config::seconds;\nuse crate::generated::*;"
     yield "use crate::node::NativeNode;\nuse crate::operation::{Call, Cancel};"
     for verb in VERBS:
-        parameters = declared(verb).replace(": Rights", ": String")
+        parameters = declared(verb).replace("Rights", "String")
         run = "abandoned" if verb.is_read else "detached"
         yield f"\n#[napi] pub fn {verb.name}(node: &NativeNode, {parameters}cancel: Cancel<'_>)"
         yield f"-> Call<{result_type(verb)}> {{ let node = node.node.clone();"

@@ -56,7 +56,8 @@ export interface Native {
   contentHash(node: NativeNode, cancel: Cancellation | undefined): Pending<ContentHash>;
   members(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<Member>>;
   rotateBackupKey(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
-  issueToken(node: NativeNode, name: string, rights: string, expires: number | undefined, databases: Array<string> | undefined, cancel: Cancellation | undefined): Pending<string>;
+  issueToken(node: NativeNode, name: string, rights: string, expires: number | undefined, databases: Array<string> | undefined, readOnly: Array<string> | undefined, cancel: Cancellation | undefined): Pending<string>;
+  updateToken(node: NativeNode, name: string, rights: string | undefined, databases: Array<string> | undefined, readOnly: Array<string> | undefined, cancel: Cancellation | undefined): Pending<void>;
   revokeToken(node: NativeNode, name: string, cancel: Cancellation | undefined): Pending<void>;
   tokens(node: NativeNode, cancel: Cancellation | undefined): Pending<Array<TokenInfo>>;
   setToken(node: NativeNode, token: string, cancel: Cancellation | undefined): Pending<void>;

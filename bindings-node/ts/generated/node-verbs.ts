@@ -238,14 +238,35 @@ export class NodeVerbs extends Database {
    * its data and its outbox. `expiresMs` is the lifetime from now; by default there is no
    * limit. With `rights` set to `write`, the device may also change rows in any table.
    *
+   * `readOnly` names further databases, which the device only reads. It needs `databases`.
+   * Where the two overlap, the narrower entry decides, and `readOnly` if neither is narrower.
+   *
    * @throws {@link QuorumliteError} `Config` (`CONFIG_INVALID`) for an invalid name, lifetime
    * or list, or a node without a secret or certificates. Otherwise as `Database.execute`; after
    * an unknown outcome, call it again.
    */
-  async issueToken(name: string, options?: types.SignalOptions & { rights?: types.Rights | undefined; expiresMs?: number | undefined; databases?: readonly string[] | undefined; }): Promise<string> {
-    const o = check.options(options, "issueToken", ['rights', 'expiresMs', 'databases', 'signal']);
-    const given = [contextOf(this).native, check.text(name, "name"), check.optional(o.rights, "rights", check.text) ?? "read", check.duration(o.expiresMs, "expiresMs", Number.MAX_SAFE_INTEGER), check.optional(o.databases, "databases", check.addresses), ] as const;
+  async issueToken(name: string, options?: types.SignalOptions & { rights?: types.Rights | undefined; expiresMs?: number | undefined; databases?: readonly string[] | undefined; readOnly?: readonly string[] | undefined; }): Promise<string> {
+    const o = check.options(options, "issueToken", ['rights', 'expiresMs', 'databases', 'readOnly', 'signal']);
+    const given = [contextOf(this).native, check.text(name, "name"), check.optional(o.rights, "rights", check.text) ?? "read", check.duration(o.expiresMs, "expiresMs", Number.MAX_SAFE_INTEGER), check.optional(o.databases, "databases", check.addresses), check.optional(o.readOnly, "readOnly", check.addresses), ] as const;
     return call(check.signal(o.signal), (cancel) => native.issueToken(...given, cancel));
+  }
+
+  /**
+   * Changes what the token `name` allows, while its text and its lifetime stay. Each of
+   * `rights`, `databases` and `readOnly` that you pass replaces the one that the token has, and
+   * a list may be empty.
+   *
+   * The cluster applies this to every later write. The device follows as soon as it is
+   * connected: it copies the databases that it has gained, and deletes those that it has lost.
+   * Its pending writes that the token no longer allows are rejected, and kept.
+   *
+   * @throws {@link QuorumliteError} `Config` (`CONFIG_INVALID`) if there is no such token, a
+   * list is invalid, or nothing is passed. Otherwise as `Database.execute`.
+   */
+  async updateToken(name: string, options?: types.SignalOptions & { rights?: types.Rights | undefined; databases?: readonly string[] | undefined; readOnly?: readonly string[] | undefined; }): Promise<void> {
+    const o = check.options(options, "updateToken", ['rights', 'databases', 'readOnly', 'signal']);
+    const given = [contextOf(this).native, check.text(name, "name"), check.optional(o.rights, "rights", check.text), check.optional(o.databases, "databases", check.addresses), check.optional(o.readOnly, "readOnly", check.addresses), ] as const;
+    return call(check.signal(o.signal), (cancel) => native.updateToken(...given, cancel));
   }
 
   /**

@@ -652,7 +652,7 @@ export interface FeedInfo {
 export interface TokenInfo {
   /** The name of the device. */
   name: string;
-  /** What the device may do. */
+  /** What the device may do in `databases`. */
   rights: Rights;
   /** When the token was issued, in milliseconds since 1970 by the leader's clock. */
   issuedAtMs: number;
@@ -660,6 +660,8 @@ export interface TokenInfo {
   expiresAtMs: number | null;
   /** The names and patterns of the databases that the device may use. */
   databases: string[];
+  /** The names and patterns of the databases that it may only read. */
+  readOnly: string[];
 }
 
 /** A hash of the pages of all databases. It is equal on all nodes at the same log index. */

@@ -1136,13 +1136,15 @@ class TokenInfo(Record):
     name: str
     """The name of the device."""
     rights: Rights
-    """What the device may do."""
+    """What the device may do in ``databases``."""
     issued_at_ms: int
     """When the token was issued, in milliseconds since 1970 by the leader's clock."""
     expires_at_ms: int | None
     """When the token expires or has expired, in milliseconds since 1970, if ever."""
     databases: list[str]
     """The names and patterns of the databases that the device may use."""
+    read_only: list[str]
+    """The names and patterns of the databases that it may only read."""
 
 
 def make_token_info(fields: dict[str, Any]) -> TokenInfo:
@@ -1152,6 +1154,7 @@ def make_token_info(fields: dict[str, Any]) -> TokenInfo:
         fields["issued_at_ms"],
         fields["expires_at_ms"],
         fields["databases"],
+        fields["read_only"],
     )
 
 

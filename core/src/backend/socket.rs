@@ -191,7 +191,14 @@ async fn admin(
     timeout: Option<Duration>,
 ) -> Result<Option<Body>> {
     use admin_call::Call;
-    if !matches!(call, Call::Command(_) | Call::IssueToken(_) | Call::RevokeToken(_)) {
+    if !matches!(
+        call,
+        Call::Command(_)
+            | Call::IssueToken(_)
+            | Call::IssueTokenWithReadOnly(_)
+            | Call::UpdateToken(_)
+            | Call::RevokeToken(_)
+    ) {
         return node.ask(call.into(), timeout).await;
     }
     let body = node.call_once(call.clone().into(), timeout).await?;

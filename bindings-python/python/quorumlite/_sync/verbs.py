@@ -262,6 +262,7 @@ class NodeVerbs(Handle[_quorumlite.NativeNode]):
         rights: Rights = "read",
         expires: float | timedelta | None = None,
         databases: Sequence[str] | None = None,
+        read_only: Sequence[str] | None = None,
     ) -> str:
         """Returns a value for the option ``token``, with which one device can replicate ``databases``,
         and learns nothing about others. By default that is only the database that this node was
@@ -273,6 +274,10 @@ class NodeVerbs(Handle[_quorumlite.NativeNode]):
         keeps its data and its outbox. ``expires`` is the lifetime from now; by default there is
         no limit. With ``rights`` set to ``write``, the device may also change rows in any table.
 
+        ``read_only`` names further databases, which the device only reads. It needs ``databases``.
+        Where the two overlap, the narrower entry decides, and ``read_only`` if neither is
+        narrower.
+
         Durations are in seconds.
 
         Raises:
@@ -280,8 +285,31 @@ class NodeVerbs(Handle[_quorumlite.NativeNode]):
                 node without a secret or certificates. Otherwise as ``Database.execute``; after an
                 unknown outcome, call it again.
         """
-        result = _quorumlite.issue_token(self._native, name, rights, expires, databases).wait()
+        result = _quorumlite.issue_token(
+            self._native, name, rights, expires, databases, read_only
+        ).wait()
         return cast("str", result)
+
+    def update_token(
+        self,
+        name: str,
+        rights: Rights | None = None,
+        databases: Sequence[str] | None = None,
+        read_only: Sequence[str] | None = None,
+    ) -> None:
+        """Changes what the token ``name`` allows, while its text and its lifetime stay. Each of
+        ``rights``, ``databases`` and ``read_only`` that you pass replaces the one that the token has,
+        and a list may be empty.
+
+        The cluster applies this to every later write. The device follows as soon as it is
+        connected: it copies the databases that it has gained, and deletes those that it has
+        lost. Its pending writes that the token no longer allows are rejected, and kept.
+
+        Raises:
+            Error: ``ConfigError`` (``CONFIG_INVALID``) if there is no such token, a list is
+                invalid, or nothing is passed. Otherwise as ``Database.execute``.
+        """
+        _quorumlite.update_token(self._native, name, rights, databases, read_only).wait()
 
     def revoke_token(self, name: str) -> None:
         """Revokes the token ``name``. No later write of the device is applied, and each member

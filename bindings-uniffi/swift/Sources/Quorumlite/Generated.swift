@@ -941,7 +941,7 @@ extension FeedInfo {
 public struct TokenInfo: Sendable, Hashable {
     /// The name of the device.
     public let name: String
-    /// What the device may do.
+    /// What the device may do in `databases`.
     public let rights: Rights
     /// When the token was issued, in milliseconds since 1970 by the leader's clock.
     public let issuedAtMs: UInt64
@@ -949,6 +949,8 @@ public struct TokenInfo: Sendable, Hashable {
     public let expiresAtMs: UInt64?
     /// The names and patterns of the databases that the device may use.
     public let databases: [String]
+    /// The names and patterns of the databases that it may only read.
+    public let readOnly: [String]
 }
 
 extension TokenInfo {
@@ -958,6 +960,7 @@ extension TokenInfo {
         issuedAtMs = native.issuedAtMs
         expiresAtMs = native.expiresAtMs
         databases = native.databases
+        readOnly = native.readOnly
     }
 }
 

@@ -580,13 +580,31 @@ extension Node {
     /// keeps its data and its outbox. `expires` is the lifetime from now; by default there is
     /// no limit. With `rights` set to `write`, the device may also change rows in any table.
     ///
+    /// `readOnly` names further databases, which the device only reads. It needs `databases`.
+    /// Where the two overlap, the narrower entry decides, and `readOnly` if neither is
+    /// narrower.
+    ///
     /// Durations are in seconds.
     ///
     /// - Throws: `config` (`CONFIG_INVALID`) for an invalid name, lifetime or list, or a node
     /// without a secret or certificates. Otherwise as `Database.execute`; after an unknown
     /// outcome, call it again.
-    public func issueToken(_ name: String, rights: Rights = .read, expires: TimeInterval? = nil, databases: [String]? = nil) async throws -> String {
-        try await detachable({ [native] in try await native.issueToken(name: name, rights: rights.native, expires: expires, databases: databases) })
+    public func issueToken(_ name: String, rights: Rights = .read, expires: TimeInterval? = nil, databases: [String]? = nil, readOnly: [String]? = nil) async throws -> String {
+        try await detachable({ [native] in try await native.issueToken(name: name, rights: rights.native, expires: expires, databases: databases, readOnly: readOnly) })
+    }
+
+    /// Changes what the token `name` allows, while its text and its lifetime stay. Each of
+    /// `rights`, `databases` and `readOnly` that you pass replaces the one that the token has,
+    /// and a list may be empty.
+    ///
+    /// The cluster applies this to every later write. The device follows as soon as it is
+    /// connected: it copies the databases that it has gained, and deletes those that it has
+    /// lost. Its pending writes that the token no longer allows are rejected, and kept.
+    ///
+    /// - Throws: `config` (`CONFIG_INVALID`) if there is no such token, a list is invalid, or
+    /// nothing is passed. Otherwise as `Database.execute`.
+    public func updateToken(_ name: String, rights: Rights? = nil, databases: [String]? = nil, readOnly: [String]? = nil) async throws {
+        try await detachable({ [native] in try await native.updateToken(name: name, rights: rights?.native, databases: databases, readOnly: readOnly) })
     }
 
     /// Revokes the token `name`. No later write of the device is applied, and each member

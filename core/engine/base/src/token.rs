@@ -16,7 +16,7 @@ enum_names!(Rights, ConfigInvalid, "rights" { Read = "read", Write = "write" });
 pub struct TokenInfo {
     /// The name of the device.
     pub name: String,
-    /// What the device may do.
+    /// What the device may do in `databases`.
     pub rights: Rights,
     /// When the token was issued, in milliseconds since 1970 by the leader's clock.
     pub issued_at_ms: u64,
@@ -24,9 +24,11 @@ pub struct TokenInfo {
     pub expires_at_ms: Option<u64>,
     /// The names and patterns of the databases that the device may use.
     pub databases: Vec<String>,
+    /// The names and patterns of the databases that it may only read.
+    pub read_only: Vec<String>,
 }
 
-serialize_fields!(TokenInfo: name, rights, issued_at_ms, expires_at_ms, databases);
+serialize_fields!(TokenInfo: name, rights, issued_at_ms, expires_at_ms, databases, read_only);
 
 /// A caller that has presented a token instead of the cluster's credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]

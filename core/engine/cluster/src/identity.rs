@@ -135,9 +135,10 @@ impl Identity {
         Ok(true)
     }
 
-    /// The names and patterns in that token.
-    pub(crate) fn token_databases(&self) -> Option<Vec<String>> {
-        self.token().map(|token| token.databases.clone())
+    /// The names and patterns with which that token was issued. They ignore updates, so that a
+    /// handle never stands for another database after a restart.
+    fn token_databases(&self) -> Option<Vec<String>> {
+        self.token().map(|token| [&token.databases[..], &token.read_only].concat())
     }
 
     /// The database of a handle whose options name none: `main`, unless this device has only

@@ -35,7 +35,7 @@ impl Consensus {
     /// `FORBIDDEN_TOKEN`.
     pub fn last_index_for(&self, device: &Device) -> Result<u64> {
         let token = self.database.token_of(device, self.log_time_us())?;
-        Ok(self.pages.index.last(&token.databases).max(token.changed_index))
+        Ok(self.pages.index.last(&token.patterns()).max(token.changed_index))
     }
 
     /// The applied entries that `device`, which is at `theirs`, lacks. `None` if it needs a view
@@ -58,13 +58,14 @@ impl Consensus {
         if theirs.term > mine.term || term.is_some_and(|term| term != theirs.term) {
             return Err(other_history(theirs.index));
         }
-        let indexes = self.pages.index.after(&token.databases, theirs.index);
+        let patterns = token.patterns();
+        let indexes = self.pages.index.after(&patterns, theirs.index);
         let Some(mut indexes) = indexes.filter(|_| theirs.index >= token.changed_index) else {
             return Ok(None);
         };
         indexes.retain(|index| *index <= mine.index);
         let backlog = self.mean_entry_bytes() * indexes.len() as u64;
-        let states = || self.store().select(&token.databases).into_iter();
+        let states = || self.store().select(&patterns).into_iter();
         let is_worth = backlog <= SMALL_BACKLOG
             || backlog <= states().map(|(_, state)| state.shape().bytes()).sum();
         Ok(is_worth.then_some(indexes))
@@ -101,8 +102,10 @@ impl Consensus {
         let this = self.clone();
         let describe = move || {
             let token = this.database.token_of(&device, this.log_time_us());
-            let catalog = token.map(|token| this.store().select(&token.databases));
-            _ = reply.send(catalog.map(|catalog| View::new(&this.database.applied(), catalog)));
+            _ = reply.send(token.map(|token| {
+                let catalog = this.store().select(&token.patterns());
+                View::new(&this.database.applied(), catalog, token)
+            }));
         };
         self.apply.queue.send(Work::Run(Box::new(describe))).await?;
         view.await.map_err(|_| quorumlite_base::error::Error::closed())?

@@ -188,7 +188,7 @@ pub struct Command {
     /// With `create_feed`: the feed's ID and the end of its snapshot.
     #[prost(message, optional, tag = "15")]
     pub records: ::core::option::Option<FeedRecords>,
-    #[prost(oneof = "command::Action", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 16")]
+    #[prost(oneof = "command::Action", tags = "4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 16")]
     pub action: ::core::option::Option<command::Action>,
 }
 /// Nested message and enum types in `Command`.
@@ -205,6 +205,9 @@ pub mod command {
         IssueToken(super::IssueToken),
         #[prost(string, tag = "8")]
         RevokeToken(::prost::alloc::string::String),
+        /// Needs `TOKEN_RIGHTS_FEATURE_VERSION`.
+        #[prost(message, tag = "20")]
+        UpdateToken(super::UpdateToken),
         #[prost(message, tag = "9")]
         CreateFeed(super::CreateFeed),
         #[prost(string, tag = "10")]
@@ -257,6 +260,27 @@ pub struct IssueToken {
     /// See `StoredToken.databases`.
     #[prost(string, repeated, tag = "5")]
     pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// See `StoredToken.read_only`. Needs `TOKEN_RIGHTS_FEATURE_VERSION`.
+    #[prost(string, repeated, tag = "6")]
+    pub read_only: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Changes what a token allows. An absent field stays as it is.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateToken {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bool, optional, tag = "2")]
+    pub may_write: ::core::option::Option<bool>,
+    #[prost(message, optional, tag = "3")]
+    pub databases: ::core::option::Option<Patterns>,
+    #[prost(message, optional, tag = "4")]
+    pub read_only: ::core::option::Option<Patterns>,
+}
+/// Names and patterns of databases.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Patterns {
+    #[prost(string, repeated, tag = "1")]
+    pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateFeed {
@@ -530,12 +554,15 @@ pub struct StoredToken {
     pub issued_us: i64,
     #[prost(sint64, optional, tag = "5")]
     pub expires_us: ::core::option::Option<i64>,
-    /// Names and patterns.
+    /// The names and patterns to which `may_write` applies.
     #[prost(string, repeated, tag = "6")]
     pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The log index at which it was issued, or last lost the name of a dropped database.
+    /// The log index at which it was issued or updated, or last lost the name of a dropped database.
     #[prost(uint64, tag = "7")]
     pub changed_index: u64,
+    /// The names and patterns that it only reads.
+    #[prost(string, repeated, tag = "8")]
+    pub read_only: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredFeeds {
@@ -594,6 +621,9 @@ pub struct View {
     /// The databases that the token covers.
     #[prost(message, repeated, tag = "2")]
     pub catalog: ::prost::alloc::vec::Vec<CatalogEntry>,
+    /// The device's own token at `applied`. Members of 0.4 omit it.
+    #[prost(message, optional, tag = "3")]
+    pub token: ::core::option::Option<StoredToken>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CatalogEntry {
@@ -602,11 +632,14 @@ pub struct CatalogEntry {
     #[prost(message, optional, tag = "2")]
     pub state: ::core::option::Option<::quorumlite_pages::proto::State>,
 }
-/// The `StoredToken.databases` for which a device has got its view.
+/// The names and patterns for which a device has got its view.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredPatterns {
     #[prost(string, repeated, tag = "1")]
     pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// See `View.token`.
+    #[prost(message, optional, tag = "2")]
+    pub token: ::core::option::Option<StoredToken>,
 }
 /// The last rotation of the key of the automatic backups.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

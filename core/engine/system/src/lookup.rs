@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorCode, Result};
 
 use crate::database::Database;
 use crate::outcome::CommandResult;
@@ -104,6 +104,13 @@ impl<'a> Lookups<'a> {
         answer.map_err(|error| self.system.fail(error))
     }
 
+    /// The outcome that a write from the outbox of `device` has got while its token allowed it.
+    fn earlier_result(&self, receipt: &Receipt, device: u64) -> Result<Option<CommandResult>> {
+        let Some(write) = receipt.outbox else { return Ok(None) };
+        let write = OutboxPosition { previous: 0, ..write };
+        write.answer(&self.system.0.rows, (device, self.system.applied_index()), None)
+    }
+
     fn answer(&self, receipt: &Receipt, key: Option<Key>) -> Result<Option<CommandResult>> {
         let shared = &self.system.0;
         if let Some(answer) = receipt.id.and_then(|id| shared.dedup.lock().answer(&id)) {
@@ -112,12 +119,16 @@ impl<'a> Lookups<'a> {
         // The member that has accepted the request may have been behind.
         if let Some(device) = &receipt.device {
             let all = shared.tokens.borrow();
-            let stored = all
-                .get(&device.name)
-                .filter(|token| token.may_write && token.device_id == device.id);
+            let stored = all.get(&device.name).filter(|token| token.device_id == device.id);
             let token = tokens::valid(stored, &device.key_hash, self.now_us);
-            if let Err(error) = token.and_then(|token| token.check_covers(self.database)) {
-                return Ok(Some(Err(error)));
+            match token.and_then(|token| token.check_writes(self.database)) {
+                Ok(()) => {}
+                Err(error) if error.code() == ErrorCode::ForbiddenRights => {
+                    return Ok(Some(
+                        self.earlier_result(receipt, device.id)?.unwrap_or(Err(error)),
+                    ));
+                }
+                Err(error) => return Ok(Some(Err(error))),
             }
         }
         if let Some(outbox) = receipt.outbox

@@ -116,6 +116,8 @@ pub struct TokenContent {
     pub may_write: bool,
     #[prost(string, repeated, tag = "6")]
     pub databases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "7")]
+    pub read_only: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What a device has stored of the last `HelloReply`.
 #[derive(Clone, PartialEq, ::prost::Message)]

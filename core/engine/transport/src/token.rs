@@ -30,6 +30,8 @@ pub struct Token {
     pub rights: Rights,
     /// Likewise.
     pub databases: Vec<String>,
+    /// Likewise.
+    pub read_only: Vec<String>,
     pub trust: Trust,
 }
 
@@ -58,6 +60,7 @@ impl Token {
             device_id: self.device_id,
             may_write: self.rights == Rights::Write,
             databases: self.databases,
+            read_only: self.read_only,
         };
         format!("{PREFIX}{}", to_text(&content))
     }
@@ -75,10 +78,11 @@ impl FromStr for Token {
                 device_id,
                 may_write,
                 databases,
+                read_only,
             } = from_text(text.trim().strip_prefix(PREFIX)?)?;
             let rights = if may_write { Rights::Write } else { Rights::Read };
             let trust = Trust { authorities, host_names };
-            Some(Token { credential: credential?, device_id, rights, databases, trust })
+            Some(Token { credential: credential?, device_id, rights, databases, read_only, trust })
         };
         parse().ok_or_else(|| {
             let message = "the token is incomplete or damaged: pass the whole text that \

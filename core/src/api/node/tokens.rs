@@ -1,4 +1,4 @@
-//! Issuing, listing and revoking device tokens, and a device's use of its own. See
+//! Issuing, updating, listing and revoking device tokens, and a device's use of its own. See
 //! `docs/concepts/devices.md`.
 
 use std::time::Duration;
@@ -12,9 +12,23 @@ use quorumlite_cluster::{check_no_pending_writes, sign_out};
 use super::Node;
 use crate::ipc::protocol::admin_call::Call;
 use crate::ipc::protocol::admin_command::Command;
-use crate::ipc::protocol::{Empty, IssueToken, body_of, to_micros};
+use crate::ipc::protocol::{Empty, IssueToken, TokenPatterns, UpdateToken, body_of, to_micros};
 
 impl Node {
+    /// As [`Node::issue_token_with`], with the same rights for all databases.
+    ///
+    /// # Errors
+    /// As [`Node::issue_token_with`].
+    pub fn issue_token(
+        &self,
+        name: &str,
+        rights: Rights,
+        expires: Option<Duration>,
+        databases: Option<Vec<String>>,
+    ) -> impl Future<Output = Result<String>> + Send {
+        self.issue_token_with(name, rights, expires, databases, None)
+    }
+
     /// Returns a value for the option [`Config::token`](crate::Config::token), with which one
     /// device can replicate `databases`, and learns nothing about others. By default that is only
     /// the database that this node was opened with. In a name, `*` stands for any text, and never matches `main`. The
@@ -25,22 +39,69 @@ impl Node {
     /// and the device keeps its data and its outbox. `expires` is the lifetime from now; by default there is no
     /// limit. With `rights` set to [`Rights::Write`], the device may also change rows in any table.
     ///
+    /// `read_only` names further databases, which the device only reads. It needs `databases`.
+    /// Where the two overlap, the narrower entry decides, and `read_only` if neither is narrower.
+    ///
     /// # Errors
     /// `Config` (`CONFIG_INVALID`) for an invalid name, lifetime or list, or a node without a
     /// secret or certificates. Otherwise as [`Database::execute`](crate::Database::execute); after an unknown outcome, call it
     /// again.
-    pub fn issue_token(
+    pub fn issue_token_with(
         &self,
         name: &str,
         rights: Rights,
         expires: Option<Duration>,
         databases: Option<Vec<String>>,
+        read_only: Option<Vec<String>>,
     ) -> impl Future<Output = Result<String>> + Send {
         let name = name.to_owned();
         let rights = rights.to_string();
-        let databases = databases.unwrap_or_else(|| vec![self.backend.sql().database.to_string()]);
-        let token = IssueToken { name, rights, expires_us: expires.map(to_micros), databases };
-        boxed(async move { body_of!(Text, self.ask(Call::IssueToken(token), None).await?) })
+        let read_only = read_only.unwrap_or_default();
+        boxed(async move {
+            // The default would add a database that the caller may not expect.
+            if databases.is_none() && !read_only.is_empty() {
+                return Err(Error::invalid(
+                    "with read_only, also pass databases, which may be empty",
+                ));
+            }
+            let databases =
+                databases.unwrap_or_else(|| vec![self.backend.sql().database.to_string()]);
+            let expires_us = expires.map(to_micros);
+            let token = IssueToken { name, rights, expires_us, databases, read_only };
+            let call = if token.read_only.is_empty() {
+                Call::IssueToken(token)
+            } else {
+                Call::IssueTokenWithReadOnly(token)
+            };
+            body_of!(Text, self.ask(call, None).await?)
+        })
+    }
+
+    /// Changes what the token `name` allows, while its text and its lifetime stay. Each of
+    /// `rights`, `databases` and `read_only` that you pass replaces the one that the token has, and
+    /// a list may be empty.
+    ///
+    /// The cluster applies this to every later write. The device follows as soon as it is connected:
+    /// it copies the databases that it has gained, and deletes those that it has lost. Its pending
+    /// writes that the token no longer allows are rejected, and kept.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_INVALID`) if there is no such token, a list is invalid, or nothing is
+    /// passed. Otherwise as [`Database::execute`](crate::Database::execute).
+    pub fn update_token(
+        &self,
+        name: &str,
+        rights: Option<Rights>,
+        databases: Option<Vec<String>>,
+        read_only: Option<Vec<String>>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        let call = Call::UpdateToken(UpdateToken {
+            name: name.to_owned(),
+            rights: rights.map(|rights| rights.to_string()),
+            databases: databases.map(|patterns| TokenPatterns { patterns }),
+            read_only: read_only.map(|patterns| TokenPatterns { patterns }),
+        });
+        boxed(async move { self.ask(call, None).await.map(drop) })
     }
 
     /// Revokes the token `name`. No later write of the device is applied, and each member closes

@@ -33,10 +33,19 @@ pub(super) async fn answer(
             run(node, command, backend.sql().fence, deadline).await?;
             None
         }
-        Call::IssueToken(protocol::IssueToken { name, rights, expires_us, databases }) => {
+        Call::IssueToken(token) | Call::IssueTokenWithReadOnly(token) => {
+            let protocol::IssueToken { name, rights, expires_us, databases, read_only } = token;
             let rights = rights.parse()?;
             let expires = expires_us.map(from_micros);
-            Some(Body::Text(core.tokens.issue(&name, rights, expires, databases, deadline).await?))
+            let issued = core.tokens.issue(&name, rights, expires, databases, read_only, deadline);
+            Some(Body::Text(issued.await?))
+        }
+        Call::UpdateToken(protocol::UpdateToken { name, rights, databases, read_only }) => {
+            let rights = rights.as_deref().map(str::parse).transpose()?;
+            let databases = databases.map(|list| list.patterns);
+            let read_only = read_only.map(|list| list.patterns);
+            core.tokens.update(&name, rights, databases, read_only, deadline).await?;
+            None
         }
         Call::RevokeToken(name) => core.tokens.revoke(&name, deadline).await.map(|()| None)?,
         Call::Tokens(_) => Some(Body::Records(Records::of(core.tokens.list()))),

@@ -648,12 +648,12 @@ error_codes! {
 
         /// The device's token does not allow this call or statement.
         ///
-        /// Use a member of the cluster, or a `write` token to change rows.
+        /// Use a member of the cluster. To change rows, the token needs `write` for that database.
         ForbiddenRights = "FORBIDDEN_RIGHTS",
 
         /// The device's token does not name this database, or the database was dropped.
         ///
-        /// Issue a token that names it. An earlier attempt of a write from the outbox may have been
+        /// Add it with `update_token`. An earlier attempt of a write from the outbox may have been
         /// applied.
         ForbiddenDatabase = "FORBIDDEN_DATABASE",
 

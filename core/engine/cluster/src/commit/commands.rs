@@ -87,6 +87,7 @@ fn changed_by(action: &Action, id: RequestId) -> Result<Vec<Subject>> {
         }
         Action::RenewLock(_) | Action::ResumeFeed(_) | Action::RotateBackupKey(_) => Vec::new(),
         Action::IssueToken(token) => vec![Subject::Token(token.name.clone())],
+        Action::UpdateToken(update) => vec![Subject::Token(update.name.clone())],
         Action::RevokeToken(name) => vec![Subject::Token(name.clone())],
         Action::CreateFeed(feed) => {
             let definition = codec::present(feed.definition.as_ref(), "a feed")?;

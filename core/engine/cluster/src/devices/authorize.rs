@@ -71,11 +71,17 @@ pub(super) fn authorize(
         }
         // The member reads only the index and the timeout, and does not pass the request on.
         Method::Acknowledge => Ok(body),
-        Method::Execute | Method::Command if !token.may_write => Err(read_only_token()),
+        Method::Command if !token.may_write => Err(read_only_token()),
         Method::Execute => {
             let proto::ExecuteRequest { writes, database, timeout_ms, run_ms, read_lease: _ } =
                 decode_writes(body)?;
-            token.check_covers(&database)?;
+            // The leader refuses a write from an outbox itself, because it knows whether an earlier
+            // attempt was applied while the token allowed that.
+            if writes.iter().all(is_from_outbox) {
+                token.check_covers(&database)?;
+            } else {
+                token.check_writes(&database)?;
+            }
             let writes = writes.into_iter().map(|write| stamp(device, write, on_client));
             let writes = writes.collect::<Result<_>>()?;
             let run_ms = run_ms.min(MAX_RUN_MS);
@@ -122,6 +128,10 @@ pub(super) fn authorize(
         | Method::CompareFiles
         | Method::ExchangeDisputes => Err(denied("acting as a member")),
     }
+}
+
+fn is_from_outbox(write: &proto::Write) -> bool {
+    write.receipt.as_ref().is_some_and(|receipt| receipt.outbox.is_some())
 }
 
 /// Marks `write` as the device's, so that the leader restricts its statements and checks its token.
@@ -185,8 +195,7 @@ fn decode_writes(body: Bytes) -> Result<proto::ExecuteRequest> {
     decode(body, "a write")
 }
 
-/// The error for a write with a token that only allows reading.
-pub(crate) fn read_only_token() -> Error {
+fn read_only_token() -> Error {
     let message = "this device's token only allows reading: issue it with rights=\"write\"";
     Error::new(ErrorCode::ForbiddenRights, message)
 }

@@ -14,7 +14,6 @@ mod paths;
 mod tokens;
 
 pub(crate) use access::DeviceAccess;
-pub(crate) use authorize::read_only_token;
 pub(crate) use indexes::lower_indexes;
 pub(crate) use paths::{hide_paths, without_paths};
 pub use tokens::Tokens;

@@ -1,4 +1,4 @@
-//! [`Tokens`]: issues, lists and revokes device tokens.
+//! [`Tokens`]: issues, updates, lists and revokes device tokens.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,7 +9,7 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::ExecuteResult;
 use quorumlite_base::token::{Rights, TokenInfo};
 use quorumlite_system::Action;
-use quorumlite_system::proto::IssueToken;
+use quorumlite_system::proto::{IssueToken, Patterns, UpdateToken};
 use quorumlite_transport::{Credential, Local, Tls, Token};
 
 use crate::codec::malformed;
@@ -20,7 +20,7 @@ use quorumlite_base::random::random_id;
 
 const MAX_LIFETIME: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// The most names and patterns in a token, and their size in bytes.
+/// The most names and patterns in each list of a token, and their size in bytes.
 const MAX_DATABASES: (usize, usize) = (256, 8 << 10);
 
 /// Manages the cluster's tokens. `Node` documents the calls.
@@ -38,18 +38,14 @@ impl Tokens {
         rights: Rights,
         expires: Option<Duration>,
         databases: Vec<String>,
+        read_only: Vec<String>,
         deadline: Instant,
     ) -> Result<String> {
         check_name(name)?;
-        let bytes = databases.iter().map(String::len).sum::<usize>();
-        if !(1..=MAX_DATABASES.0).contains(&databases.len())
-            || bytes > MAX_DATABASES.1
-            || databases.iter().any(String::is_empty)
-        {
-            return Err(Error::invalid(
-                "databases must have 1 to 256 names or patterns, of 8 KiB in all: use a pattern \
-                 such as \"team/*\" for more",
-            ));
+        check_patterns("databases", &databases)?;
+        check_patterns("read_only", &read_only)?;
+        if databases.is_empty() && read_only.is_empty() {
+            return Err(Error::invalid("databases must have at least one name or pattern"));
         }
         if expires.is_some_and(|lifetime| lifetime.is_zero() || lifetime > MAX_LIFETIME) {
             return Err(Error::invalid(
@@ -77,12 +73,37 @@ impl Tokens {
             may_write,
             lifetime_us,
             databases: databases.clone(),
+            read_only: read_only.clone(),
         };
         let result = self.execute(Action::IssueToken(token), deadline).await?;
         let id = result.rows.values().first().and_then(|row| row.first()?.as_i64());
         let device_id = id.ok_or_else(|| malformed("a device's ID"))?.cast_unsigned();
         credential.index = result.index;
-        Ok(Token { credential, device_id, rights, databases, trust }.encode())
+        Ok(Token { credential, device_id, rights, databases, read_only, trust }.encode())
+    }
+
+    /// What is `None` stays as it is.
+    pub async fn update(
+        &self,
+        name: &str,
+        rights: Option<Rights>,
+        databases: Option<Vec<String>>,
+        read_only: Option<Vec<String>>,
+        deadline: Instant,
+    ) -> Result<()> {
+        check_name(name)?;
+        check_patterns("databases", databases.as_deref().unwrap_or_default())?;
+        check_patterns("read_only", read_only.as_deref().unwrap_or_default())?;
+        if rights.is_none() && databases.is_none() && read_only.is_none() {
+            return Err(Error::invalid("to update a token, pass rights, databases or read_only"));
+        }
+        let update = UpdateToken {
+            name: name.to_owned(),
+            may_write: rights.map(|rights| rights == Rights::Write),
+            databases: databases.map(|patterns| Patterns { patterns }),
+            read_only: read_only.map(|patterns| Patterns { patterns }),
+        };
+        self.execute(Action::UpdateToken(update), deadline).await.map(drop)
     }
 
     pub async fn revoke(&self, name: &str, deadline: Instant) -> Result<()> {
@@ -120,6 +141,20 @@ impl Tokens {
         self.replica.memory().session_index.fetch_max(result.index, Ordering::AcqRel);
         Ok(result)
     }
+}
+
+fn check_patterns(argument: &str, patterns: &[String]) -> Result<()> {
+    if patterns.iter().any(String::is_empty) {
+        return Err(Error::invalid(format!("{argument} must not contain an empty name")));
+    }
+    let bytes = patterns.iter().map(String::len).sum::<usize>();
+    if patterns.len() > MAX_DATABASES.0 || bytes > MAX_DATABASES.1 {
+        return Err(Error::invalid(format!(
+            "{argument} may have 256 names or patterns, of 8 KiB in all: use a pattern such as \
+             \"team/*\" for more"
+        )));
+    }
+    Ok(())
 }
 
 /// The message omits the name, which may be a token by mistake.

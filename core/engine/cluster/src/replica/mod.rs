@@ -3,6 +3,7 @@
 pub(crate) mod decided_writes;
 mod file_faults;
 mod outage;
+mod own_token;
 pub(crate) mod uplink;
 
 use std::sync::Arc;

@@ -28,7 +28,9 @@ use quorumlite_base::statement::Statement;
 use quorumlite_consensus::{not_ready, transfer_time};
 use quorumlite_sqlite::{Origin, Step};
 use quorumlite_system::proto::{Command, Receipt};
-use quorumlite_system::{Action, CommandResult, Fence, Key, LOSSY_FEEDS_FEATURE_VERSION};
+use quorumlite_system::{
+    Action, CommandResult, Fence, Key, LOSSY_FEEDS_FEATURE_VERSION, TOKEN_RIGHTS_FEATURE_VERSION,
+};
 
 use self::executor::{Attempt, Executor};
 pub(crate) use self::messages::Identified;
@@ -111,7 +113,7 @@ impl Writes {
         }
         let has_key = write.key.is_some();
         let is_resent = write.caller.is_resent();
-        self.check_majority(is_resent, deadline)?;
+        self.check_can_write(database, is_resent, deadline)?;
         let (_id, write) = self.identify(write)?;
         let result = self.send(database, Arc::new([write]), is_resent, deadline).await.pop();
         result.unwrap_or_else(|| Err(Error::closed())).map_err(|error| match error.effect() {
@@ -132,7 +134,7 @@ impl Writes {
         deadline: Instant,
     ) -> Vec<CommandResult> {
         let is_resent = writes.iter().any(|write| write.caller.is_resent());
-        if let Err(error) = self.check_majority(is_resent, deadline) {
+        if let Err(error) = self.check_can_write(database, is_resent, deadline) {
             return vec![Err(error); writes.len()];
         }
         let mut ids = Vec::new();
@@ -168,10 +170,8 @@ impl Writes {
         if matches!(action, Action::Acknowledge(_)) {
             self.await_files(fence, caller.is_resent(), deadline).await?;
         }
-        if let Action::CreateFeed(feed) = &action
-            && feed.definition.as_ref().is_some_and(|definition| definition.lossy)
-        {
-            self.await_lossy_feeds(deadline).await?;
+        if let Some((version, feature)) = required_feature(&action) {
+            self.await_feature_version(version, feature, deadline).await?;
         }
         let id = self.request_ids.begin_with(caller.id);
         let command =
@@ -194,15 +194,19 @@ impl Writes {
     }
 
     /// The sender must wait for the feature version, because an older leader would ignore the option.
-    async fn await_lossy_feeds(&self, deadline: Instant) -> Result<()> {
+    async fn await_feature_version(
+        &self,
+        version: u32,
+        feature: &str,
+        deadline: Instant,
+    ) -> Result<()> {
         let consensus = &self.replica.consensus;
-        let is_raised = |_: &u64| {
-            consensus.system_database().applied().feature_version() >= LOSSY_FEEDS_FEATURE_VERSION
-        };
+        let is_raised =
+            |_: &u64| consensus.system_database().applied().feature_version() >= version;
         match env::timeout_at(deadline, consensus.apply.applied().wait_for(is_raised)).await {
             Ok(raised) => raised.map(drop).map_err(|_| Error::closed()),
             Err(_) => {
-                Err(not_ready("a feed can be lossy only once all members have been upgraded"))
+                Err(not_ready(&format!("{feature} only once all members have been upgraded")))
             }
         }
     }
@@ -219,6 +223,14 @@ impl Writes {
     /// Waits until every read at `acknowledged`, on any node, includes the committed entry `index`.
     pub async fn acknowledge(&self, index: u64, deadline: Instant) -> Result<()> {
         self.acknowledger.acknowledge(index, deadline).await
+    }
+
+    /// A device that is connected leaves its rights to the member, which may know later ones.
+    fn check_can_write(&self, database: &str, is_resent: bool, deadline: Instant) -> Result<()> {
+        if !is_resent && self.replica.uplink.is_some() && !self.replica.is_connected() {
+            self.replica.check_token_writes(database)?;
+        }
+        self.check_majority(is_resent, deadline)
     }
 
     /// A write that `is_resent` may have been applied, so it waits for its outcome in any outage.
@@ -367,6 +379,20 @@ impl Writes {
         let executed = router.unless_replaced(me, "", deadline(timeout_ms), executed).await;
         let results = executed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??;
         Ok(codec::encode(&group_to_proto(results)))
+    }
+}
+
+/// The feature version that `action` needs, if not every cluster has that, and what it allows.
+fn required_feature(action: &Action) -> Option<(u32, &'static str)> {
+    match action {
+        Action::CreateFeed(feed) if feed.definition.as_ref().is_some_and(|it| it.lossy) => {
+            Some((LOSSY_FEEDS_FEATURE_VERSION, "a feed can be lossy"))
+        }
+        Action::IssueToken(token) if !token.read_only.is_empty() => {
+            Some((TOKEN_RIGHTS_FEATURE_VERSION, "a token can have read_only databases"))
+        }
+        Action::UpdateToken(_) => Some((TOKEN_RIGHTS_FEATURE_VERSION, "a token can be updated")),
+        _ => None,
     }
 }
 

@@ -240,7 +240,12 @@ impl Database {
     /// The patterns of the databases that this has, if it was made from a
     /// [`View`](crate::proto::View).
     pub fn view_patterns(&self) -> Option<Vec<String>> {
-        self.0.view.lock().clone().map(|stored| stored.patterns)
+        self.0.view.lock().as_ref().map(|stored| stored.patterns.clone())
+    }
+
+    /// The token for which that view was made, if the member has sent it.
+    pub fn view_token(&self) -> Option<StoredToken> {
+        self.0.view.lock().as_ref()?.token.clone()
     }
 
     /// All feeds, by name.

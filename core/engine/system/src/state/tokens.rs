@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::token::{Rights, TokenInfo};
+use quorumlite_pages::names::{matches, matches_any};
 
 use super::outboxes;
-use crate::proto::IssueToken;
 pub use crate::proto::StoredToken;
+use crate::proto::{IssueToken, UpdateToken};
 use crate::storage::rows::{Rows, Table};
 
 /// All tokens, by name.
@@ -29,18 +30,50 @@ impl StoredToken {
             issued_at_ms: ms(self.issued_us),
             expires_at_ms: self.expires_us.map(ms),
             databases: self.databases.clone(),
+            read_only: self.read_only.clone(),
         }
+    }
+
+    /// The names and patterns of all databases that the device copies.
+    pub fn patterns(&self) -> Vec<String> {
+        [&self.databases[..], &self.read_only].concat()
     }
 
     /// # Errors
     /// `FORBIDDEN_DATABASE`, which does not tell whether the database `name` exists.
     pub fn check_covers(&self, name: &str) -> Result<()> {
-        let message = "this device's token does not cover that database: issue one that names it";
-        let refusal = || Error::new(ErrorCode::ForbiddenDatabase, message);
-        quorumlite_pages::names::matches_any(&self.databases, name)
-            .then_some(())
-            .ok_or_else(refusal)
+        if matches_any(&self.databases, name) || matches_any(&self.read_only, name) {
+            return Ok(());
+        }
+        let message =
+            "this device's token does not cover that database: add it with update_token()";
+        Err(Error::new(ErrorCode::ForbiddenDatabase, message))
     }
+
+    /// Where both lists select the database `name`, the device may write only if an entry of
+    /// `databases` is narrower than all those of `read_only`.
+    ///
+    /// # Errors
+    /// `FORBIDDEN_RIGHTS`; as [`StoredToken::check_covers`].
+    pub fn check_writes(&self, name: &str) -> Result<()> {
+        self.check_covers(name)?;
+        let selects = |pattern: &&String| matches(pattern, name);
+        let prevails = |writable: &String| {
+            self.read_only.iter().filter(selects).all(|other| is_narrower(writable, other))
+        };
+        if self.may_write && self.databases.iter().filter(selects).any(prevails) {
+            return Ok(());
+        }
+        let message = "this device's token only allows reading that database: give it the rights \
+                       \"write\" for it with update_token()";
+        Err(Error::new(ErrorCode::ForbiddenRights, message))
+    }
+}
+
+/// Whether `other` selects all that `pattern` does, and more. Taken as a name, the `*` of one
+/// pattern is matched only by a `*` of the other.
+fn is_narrower(pattern: &str, other: &str) -> bool {
+    matches(other, pattern) && !matches(pattern, other)
 }
 
 /// Returns `stored` if it has this hash and is valid at `now_us`. A hash does not reveal its key,
@@ -66,7 +99,7 @@ pub fn valid<'a>(
 pub(crate) fn issue(
     rows: &Rows,
     all: &mut StoredTokens,
-    IssueToken { name, key_hash, may_write, lifetime_us, databases }: IssueToken,
+    IssueToken { name, key_hash, may_write, lifetime_us, databases, read_only }: IssueToken,
     (index, issued_us): (u64, i64),
 ) -> Result<u64> {
     let revoked = Table::RevokedDevices.named(&name);
@@ -87,10 +120,38 @@ pub(crate) fn issue(
         expires_us,
         databases,
         changed_index: index,
+        read_only,
     };
     rows.put(Table::Tokens.named(&name), &token);
     all.insert(name, token);
     Ok(device_id)
+}
+
+/// Changes what a token allows from the log `index` on.
+///
+/// # Errors
+/// `CONFIG_INVALID`.
+pub(crate) fn update(
+    rows: &Rows,
+    all: &mut StoredTokens,
+    UpdateToken { name, may_write, databases, read_only }: UpdateToken,
+    index: u64,
+) -> Result<()> {
+    let token = all.get_mut(&name).ok_or_else(|| unknown(&name))?;
+    token.may_write = may_write.unwrap_or(token.may_write);
+    if let Some(databases) = databases {
+        token.databases = databases.patterns;
+    }
+    if let Some(read_only) = read_only {
+        token.read_only = read_only.patterns;
+    }
+    token.changed_index = index;
+    rows.put(Table::Tokens.named(&name), token);
+    Ok(())
+}
+
+fn unknown(name: &str) -> Error {
+    Error::invalid(format!("there is no token {name:?}: tokens() lists them"))
 }
 
 /// Unless the cluster `keeps_device`, a later token of this name is another device's.
@@ -103,10 +164,7 @@ pub(crate) fn revoke(
     name: &str,
     keeps_device: bool,
 ) -> Result<()> {
-    let token = all.remove(name).ok_or_else(|| {
-        let message = format!("there is no token {name:?}: tokens() lists them");
-        Error::invalid(message)
-    })?;
+    let token = all.remove(name).ok_or_else(|| unknown(name))?;
     rows.delete(Table::Tokens.named(name));
     if keeps_device {
         rows.put(Table::RevokedDevices.named(name), &token.device_id);
@@ -120,7 +178,12 @@ pub(crate) fn revoke(
 /// name.
 pub(crate) fn forget_database(rows: &Rows, all: &mut StoredTokens, database: &str, index: u64) {
     for (name, token) in all {
-        if token.databases.extract_if(.., |name| name == database).count() > 0 {
+        let mut removed = token.databases.extract_if(.., |name| name == database).count();
+        // An exception to a pattern stays, or a later database of this name would be writable.
+        if !matches_any(&token.databases, database) {
+            removed += token.read_only.extract_if(.., |name| name == database).count();
+        }
+        if removed > 0 {
             token.changed_index = index;
             rows.put(Table::Tokens.named(name), token);
         }

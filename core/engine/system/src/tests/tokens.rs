@@ -2,7 +2,7 @@
 
 use super::locks::claim;
 use super::*;
-use crate::proto::{Device, IssueToken};
+use crate::proto::{Device, IssueToken, Patterns, StoredToken, UpdateToken};
 
 pub(super) fn issue(r: &mut Replica, key: u8, may_write: bool) -> Device {
     let name = "phone".to_owned();
@@ -13,6 +13,7 @@ pub(super) fn issue(r: &mut Replica, key: u8, may_write: bool) -> Device {
         key_hash: key_hash.clone(),
         may_write,
         lifetime_us: Some(HOUR),
+        read_only: Vec::new(),
     };
     let id = r.command(Action::IssueToken(token)).unwrap()[0].rows.values()[0][0].as_i64().unwrap();
     Device { id: id.cast_unsigned(), name, key_hash }
@@ -62,4 +63,51 @@ fn a_cluster_that_starts_from_a_backup_has_neither_its_tokens_nor_its_locks() {
     r.writer.clear_locks_and_tokens();
     r.reopen();
     assert!(!may_write(&mut r, &device) && r.database.leases().get("job").is_none());
+}
+
+#[test]
+fn an_update_applies_to_the_next_write() {
+    let mut r = Replica::new();
+    let device = issue(&mut r, 1, true);
+    let list = |names: &[&str]| {
+        Some(Patterns { patterns: names.iter().map(|name| (*name).to_owned()).collect() })
+    };
+    for (update, is_allowed) in [
+        (UpdateToken { read_only: list(&["main"]), ..Default::default() }, false),
+        (UpdateToken { may_write: Some(true), ..Default::default() }, false),
+        (UpdateToken { read_only: list(&[]), ..Default::default() }, true),
+        (UpdateToken { may_write: Some(false), ..Default::default() }, false),
+        (UpdateToken { may_write: Some(true), ..Default::default() }, true),
+        (UpdateToken { databases: list(&["other"]), ..Default::default() }, false),
+    ] {
+        let update = UpdateToken { name: device.name.clone(), ..update };
+        r.command(Action::UpdateToken(update.clone())).unwrap();
+        assert_eq!(may_write(&mut r, &device), is_allowed, "{update:?}");
+    }
+}
+
+#[test]
+fn of_overlapping_patterns_the_narrower_one_decides_and_otherwise_the_read_only_one() {
+    for (databases, read_only, is_writable) in [
+        ("teams/7/prices", "teams/8/*", true),
+        ("teams/7/prices", "teams/*", true),
+        ("teams/7/*", "teams/*", true),
+        ("teams/* teams/7/prices", "teams/7/*", true),
+        ("teams/7/*", "teams/7/prices", false),
+        ("teams/7/*", "*/prices", false),
+        ("teams/7/*", "teams/* teams/7/p*", false),
+        ("teams/7/prices", "teams/7/prices", false),
+        ("teams/*", "teams/**", false),
+        ("users/ann", "teams/*", false),
+    ] {
+        let list = |text: &str| text.split(' ').map(str::to_owned).collect();
+        let token = StoredToken {
+            may_write: true,
+            databases: list(databases),
+            read_only: list(read_only),
+            ..Default::default()
+        };
+        token.check_covers("teams/7/prices").unwrap();
+        assert_eq!(token.check_writes("teams/7/prices").is_ok(), is_writable, "{token:?}");
+    }
 }

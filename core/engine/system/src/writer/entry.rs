@@ -172,6 +172,11 @@ impl Writer {
                 shared.tokens.send_modify(|all| id = tokens::issue(rows, all, token, at));
                 Ok(Rows::new(vec!["device_id".to_owned()], vec![vec![id?.cast_signed().into()]]))
             }
+            Action::UpdateToken(update) => {
+                let mut updated = Ok(());
+                shared.tokens.send_modify(|all| updated = tokens::update(rows, all, update, index));
+                updated.map(no_rows)
+            }
             Action::RevokeToken(name) => {
                 let mut revoked = Ok(());
                 let keeps_device = self.applied.feature_version() >= REISSUE_FEATURE_VERSION;

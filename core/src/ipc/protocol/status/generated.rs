@@ -313,6 +313,8 @@ pub(crate) struct TokenInfo {
     pub expires_at_ms: Option<u64>,
     #[prost(string, repeated, tag = "39837410")]
     pub databases: Vec<String>,
+    #[prost(string, repeated, tag = "97529225")]
+    pub read_only: Vec<String>,
 }
 
 impl From<quorumlite_base::status::TokenInfo> for TokenInfo {
@@ -323,6 +325,7 @@ impl From<quorumlite_base::status::TokenInfo> for TokenInfo {
             issued_at_ms: from.issued_at_ms,
             expires_at_ms: from.expires_at_ms,
             databases: from.databases,
+            read_only: from.read_only,
         }
     }
 }
@@ -472,6 +475,7 @@ impl From<TokenInfo> for quorumlite_base::status::TokenInfo {
             issued_at_ms: from.issued_at_ms,
             expires_at_ms: from.expires_at_ms,
             databases: from.databases,
+            read_only: from.read_only,
         }
     }
 }

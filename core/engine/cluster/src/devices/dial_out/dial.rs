@@ -96,7 +96,7 @@ async fn attempt(
 ) -> Result<(Connection, FollowResponse)> {
     let link = replica.client.link(address).await?;
     let sent = env::now();
-    let request = replica.consensus.follow_request(replica.identity.token_databases().as_deref());
+    let request = replica.consensus.follow_request(replica.token_patterns().as_deref());
     let response = poll(replica, &link, &request).await?;
     match link.peer.cluster_id {
         Some(cluster) if response.term != 0 => replica.identity.adopt(cluster)?,

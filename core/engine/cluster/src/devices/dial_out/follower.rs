@@ -77,7 +77,7 @@ pub(crate) async fn enter(
 /// Whether the replica has a copy, which was made for the databases of its present token.
 fn has_its_databases(replica: &Replica) -> bool {
     let database = replica.consensus.system_database();
-    database.applied_index() > 0 && database.view_patterns() == replica.identity.token_databases()
+    database.applied_index() > 0 && database.view_patterns() == replica.token_patterns()
 }
 
 /// Waits until the replica has everything that its member had when they connected.
@@ -198,8 +198,12 @@ impl Follower {
         if env::since(began) > LEADER_WAIT && !self.uplink.state.borrow().is_copying {
             *failures = 0;
         }
-        let is_specific =
-            is_refusal(&error) || matches!(error.code(), ErrorCode::Offline | ErrorCode::NoLeader);
+        let is_specific = match error.code() {
+            ErrorCode::Offline | ErrorCode::NoLeader => true,
+            // The token has lost a database during its copy, and the next view omits that.
+            ErrorCode::ForbiddenDatabase => false,
+            _ => is_refusal(&error),
+        };
         self.disconnect(if is_specific { error } else { offline(error.message()) }, None);
     }
 
@@ -210,8 +214,6 @@ impl Follower {
         failures: &mut u32,
     ) -> Result<Infallible> {
         let consensus = &self.replica.consensus;
-        let patterns = self.replica.identity.token_databases();
-        let patterns = patterns.as_deref();
         let mut term = self.note_leader(&first);
         let mut needs_pages = first.needs_pages;
         let mut member_index = first.applied_index;
@@ -219,6 +221,9 @@ impl Follower {
             if needs_pages {
                 self.install_snapshot(connection, member_index).await?;
             }
+            // A view may have changed them.
+            let patterns = self.replica.token_patterns();
+            let patterns = patterns.as_deref();
             let wait_ms = if term == 0 { LEADER_WAIT } else { POLL_WAIT }.as_millis() as u64;
             let request = FollowRequest { wait_ms, term, ..consensus.follow_request(patterns) };
             let step = async {
@@ -263,7 +268,7 @@ impl Follower {
         // The member may still share the image that this replica installed last.
         let next = member_index.min(consensus.system_database().applied_index() + 1);
         let min_index = consensus.min_snapshot_index().max(next);
-        if let Some(patterns) = self.replica.identity.token_databases() {
+        if let Some(patterns) = self.replica.token_patterns() {
             let view = connection.ask(Method::FetchView, ViewRequest { min_index }).await?;
             consensus.install_view(codec::decode(view, "a view")?, &patterns, connection).await?;
         } else {

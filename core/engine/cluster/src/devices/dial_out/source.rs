@@ -214,9 +214,10 @@ impl Source {
         let consensus = &self.replica.consensus;
         let mut applied = consensus.apply.applied();
         let mut leader = consensus.leadership.watch_leader();
+        let mut tokens = consensus.system_database().watch_tokens();
         let token = device
             .map(|device| consensus.system_database().token_of(device, consensus.log_time_us()));
-        let patterns = token.transpose()?.map(|token| token.databases).unwrap_or_default();
+        let patterns = token.transpose()?.map(|token| token.patterns()).unwrap_or_default();
         let mut commits = consensus.pages.index.subscribe(&patterns);
         let mut awaited = None;
         while consensus.leadership.leader_in_term().map_or(0, |(_, term)| term) == term
@@ -236,6 +237,7 @@ impl Source {
                 biased;
                 Ok(()) = applied.changed(), if device.is_none() || awaited.is_some() => {}
                 Some(Ok(())) = changes.next() => {}
+                Ok(()) = tokens.changed(), if device.is_some() => {}
                 _ = leader.changed(next_check) => {}
             }
             self.check_serving()?;

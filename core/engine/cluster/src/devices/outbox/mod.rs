@@ -14,7 +14,6 @@ use quorumlite_base::error::{Effect, Error, ErrorCode, Result};
 use quorumlite_base::random::random_u64;
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::sync::Mutex;
-use quorumlite_base::token::Rights;
 use quorumlite_pages::check_name;
 use quorumlite_sqlite::Step;
 use tokio::sync::Notify;
@@ -22,7 +21,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::codec;
-use crate::devices::read_only_token;
 use crate::directory::outbox_files::WriteState;
 use crate::pending_writes::PendingWrites;
 use crate::proto::{Clock, OutboxRecord};
@@ -95,9 +93,7 @@ impl Outbox {
         if !steps.is_empty() && steps.len() != statements.len() {
             return Err(codec::malformed("a transaction"));
         }
-        if self.replica.identity.token().is_some_and(|token| token.rights != Rights::Write) {
-            return Err(read_only_token());
-        }
+        self.replica.check_token_writes(database)?;
         let bytes = statements.iter().map(Statement::size).chain(steps.iter().map(Step::size));
         check_size(bytes.sum(), statements.len())?;
         let now = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();

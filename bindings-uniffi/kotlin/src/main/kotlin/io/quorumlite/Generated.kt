@@ -979,7 +979,7 @@ internal fun io.quorumlite.ffi.FeedInfo.toPublic() = FeedInfo(
 public data class TokenInfo(
     /** The name of the device. */
     val name: String,
-    /** What the device may do. */
+    /** What the device may do in `databases`. */
     val rights: Rights,
     /** When the token was issued, in milliseconds since 1970 by the leader's clock. */
     val issuedAtMs: Long,
@@ -987,6 +987,8 @@ public data class TokenInfo(
     val expiresAtMs: Long?,
     /** The names and patterns of the databases that the device may use. */
     val databases: List<String>,
+    /** The names and patterns of the databases that it may only read. */
+    val readOnly: List<String>,
 )
 
 internal fun io.quorumlite.ffi.TokenInfo.toPublic() = TokenInfo(
@@ -995,6 +997,7 @@ internal fun io.quorumlite.ffi.TokenInfo.toPublic() = TokenInfo(
     issuedAtMs = issuedAtMs.toLong(),
     expiresAtMs = expiresAtMs?.toLong(),
     databases = databases,
+    readOnly = readOnly,
 )
 
 /** A hash of the pages of all databases. It is equal on all nodes at the same log index. */

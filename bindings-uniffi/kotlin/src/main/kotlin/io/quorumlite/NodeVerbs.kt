@@ -231,16 +231,40 @@ public abstract class NodeVerbs internal constructor(node: NativeNode) : Databas
      * keeps its data and its outbox. `expires` is the lifetime from now; by default there is no
      * limit. With `rights` set to `WRITE`, the device may also change rows in any table.
      *
+     * `readOnly` names further databases, which the device only reads. It needs `databases`.
+     * Where the two overlap, the narrower entry decides, and `readOnly` if neither is narrower.
+     *
      * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) for an
      * invalid name, lifetime or list, or a node without a secret or certificates. Otherwise as
      * `Database.execute`; after an unknown outcome, call it again.
      */
-    public suspend fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null, databases: List<String>? = null): String {
+    public suspend fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null, databases: List<String>? = null, readOnly: List<String>? = null): String {
         val _name = text(name, "name")
         val _rights = rights.toNative()
         val _expires = expires?.toDouble(kotlin.time.DurationUnit.SECONDS)
         val _databases = databases?.let { addresses(it, "databases") }
-        return call { it.issueToken(_name, _rights, _expires, _databases) }
+        val _readOnly = readOnly?.let { addresses(it, "readOnly") }
+        return call { it.issueToken(_name, _rights, _expires, _databases, _readOnly) }
+    }
+
+    /**
+     * Changes what the token `name` allows, while its text and its lifetime stay. Each of
+     * `rights`, `databases` and `readOnly` that you pass replaces the one that the token has,
+     * and a list may be empty.
+     *
+     * The cluster applies this to every later write. The device follows as soon as it is
+     * connected: it copies the databases that it has gained, and deletes those that it has
+     * lost. Its pending writes that the token no longer allows are rejected, and kept.
+     *
+     * @throws QuorumliteException [QuorumliteException.Config] (`CONFIG_INVALID`) if there is
+     * no such token, a list is invalid, or nothing is passed. Otherwise as `Database.execute`.
+     */
+    public suspend fun updateToken(name: String, rights: Rights? = null, databases: List<String>? = null, readOnly: List<String>? = null): Unit {
+        val _name = text(name, "name")
+        val _rights = rights?.toNative()
+        val _databases = databases?.let { addresses(it, "databases") }
+        val _readOnly = readOnly?.let { addresses(it, "readOnly") }
+        return call { it.updateToken(_name, _rights, _databases, _readOnly) }
     }
 
     /**

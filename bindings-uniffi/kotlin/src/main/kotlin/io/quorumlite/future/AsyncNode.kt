@@ -152,8 +152,17 @@ public class AsyncNode(private val node: Node) : AsyncDatabase(node), AutoClosea
      * [Node.issueToken].
      */
     @JvmOverloads
-    public fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null, databases: List<String>? = null): CompletableFuture<String> =
-        calls.promise { node.issueToken(name, rights, expires.toKotlin(), databases) }
+    public fun issueToken(name: String, rights: Rights = Rights.READ, expires: Duration? = null, databases: List<String>? = null, readOnly: List<String>? = null): CompletableFuture<String> =
+        calls.promise { node.issueToken(name, rights, expires.toKotlin(), databases, readOnly) }
+
+    /**
+     * Changes what the token `name` allows, while its text and its lifetime stay. Each of
+     * `rights`, `databases` and `readOnly` that you pass replaces the one that the token has,
+     * and a list may be empty. See [Node.updateToken].
+     */
+    @JvmOverloads
+    public fun updateToken(name: String, rights: Rights? = null, databases: List<String>? = null, readOnly: List<String>? = null): CompletableFuture<Void?> =
+        calls.completion { node.updateToken(name, rights, databases, readOnly) }
 
     /**
      * Revokes the token `name`. No later write of the device is applied, and each member closes
