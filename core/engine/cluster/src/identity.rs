@@ -570,6 +570,7 @@ pub(crate) fn load_identity(
         let message = "this directory belongs to a device: pass its token, even an expired one";
         return Err(Error::invalid(message));
     }
+    quorumlite_pages::markers::set_has_token(directory.path(), identity.token().is_some())?;
     Ok(identity)
 }
 

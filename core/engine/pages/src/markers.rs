@@ -17,6 +17,10 @@ const NEW_PLACES: &str = "quorumlite.new-places";
 const RAN_LAST: &str = "quorumlite.ran-last";
 /// Has the name and the member of each dispute.
 const DISPUTES: &str = "quorumlite.disputes";
+/// Has the name of the token with which the directory first reached its cluster.
+pub const TOKEN_NAME_FILE: &str = "quorumlite.token-name";
+/// Exists if the directory has the data of a token, but was last opened without it.
+const WITHOUT_TOKEN: &str = "quorumlite.without-token";
 /// Ends each item of a list. A name can have any other character.
 const TERMINATOR: &str = "\0";
 /// The extension of a [`BusyMarker`]'s [private path](Places::private_path).
@@ -93,6 +97,35 @@ pub(crate) fn set_disputes(dir: &Path, disputes: &Disputes) -> Result<()> {
     let items: Vec<_> =
         disputes.iter().cloned().flat_map(|(name, member)| [name, member]).collect();
     write_list(dir, DISPUTES, &items)
+}
+
+/// The name of the token with which the node in `dir` runs, if it has one.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn active_token_name(dir: &Path) -> Result<Option<String>> {
+    let path = dir.join(TOKEN_NAME_FILE);
+    // This is also false for a guest of `quorumlite run`, which cannot look into the directory.
+    if !path.exists() || dir.join(WITHOUT_TOKEN).exists() {
+        return Ok(None);
+    }
+    Ok(Some(std::fs::read_to_string(&path).map_err(at(&path))?))
+}
+
+/// Records whether the node in `dir` runs with a token, for [`active_token_name`]. Each start does
+/// that, so it needs no sync.
+///
+/// # Errors
+/// The file cannot be created or removed.
+pub fn set_has_token(dir: &Path, has_token: bool) -> Result<()> {
+    let path = dir.join(WITHOUT_TOKEN);
+    let is_needed = !has_token && dir.join(TOKEN_NAME_FILE).exists();
+    if is_needed && !path.exists() {
+        files::create(&path).map_err(at(&path))?;
+    } else if !is_needed && path.exists() {
+        remove(&path)?;
+    }
+    Ok(())
 }
 
 /// The items that [`write_list`] has stored at `path`. A missing file has none.

@@ -62,6 +62,7 @@ functions! {
     sqlite3_file_control = 127,
     sqlite3_vfs_find = 141,
     sqlite3_vfs_register = 142,
+    sqlite3_context_db_handle = 149,
     sqlite3_next_stmt = 152,
     sqlite3_sql = 153,
     sqlite3_create_function_v2 = 162,
@@ -91,6 +92,7 @@ pub(crate) struct Api {
     malloc: unsafe extern "C" fn(c_int) -> *mut c_void,
     pub(crate) declare_vtab: unsafe extern "C" fn(*mut sqlite3, *const c_char) -> c_int,
     pub(crate) last_insert_rowid: unsafe extern "C" fn(*mut sqlite3) -> i64,
+    pub(crate) context_db_handle: unsafe extern "C" fn(*mut sqlite3_context) -> *mut sqlite3,
     result_error: unsafe extern "C" fn(*mut sqlite3_context, *const c_char, c_int),
     pub(crate) result_int: unsafe extern "C" fn(*mut sqlite3_context, c_int),
     pub(crate) result_text:
@@ -223,6 +225,7 @@ impl Api {
                 malloc: get!("sqlite3_malloc")?,
                 declare_vtab: get!("sqlite3_declare_vtab")?,
                 last_insert_rowid: get!("sqlite3_last_insert_rowid")?,
+                context_db_handle: get!("sqlite3_context_db_handle")?,
                 result_error: get!("sqlite3_result_error")?,
                 result_int: get!("sqlite3_result_int")?,
                 result_text: get!("sqlite3_result_text")?,

@@ -1,5 +1,6 @@
 //! The SQL functions that every driver gets, so that a schema which calls them works with all:
-//! UUIDs (RFC 9562) and `regexp`. A function that the application defines replaces ours.
+//! UUIDs (RFC 9562), `regexp` and `quorumlite_writer`. A function that the application defines
+//! replaces ours.
 
 use std::cell::RefCell;
 use std::ffi::{CStr, c_int};
@@ -11,6 +12,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use rusqlite::ffi::{self, sqlite3, sqlite3_context, sqlite3_value};
 
 use crate::api::Api;
+use crate::methods::Handle;
 use crate::recorded::{fill_random, next_tick};
 
 /// The limit on a compiled pattern, in bytes. A search takes time in proportion to it.
@@ -27,7 +29,7 @@ thread_local! {
 /// A function cannot ask SQLite for anything before it knows which copy is calling. So each copy
 /// has a slot here, and each slot has its own instance of the functions.
 static COPIES: [OnceLock<&'static Api>; 6] = [const { OnceLock::new() }; _];
-const BY_SLOT: [[Function; 3]; 6] = [
+const BY_SLOT: [[Function; 4]; 6] = [
     of_slot::<0>(),
     of_slot::<1>(),
     of_slot::<2>(),
@@ -36,13 +38,17 @@ const BY_SLOT: [[Function; 3]; 6] = [
     of_slot::<5>(),
 ];
 /// The name, the number of arguments and the flags of each function.
-const SIGNATURES: [(&CStr, c_int, c_int); 3] =
-    [(c"uuid", 0, 0), (c"uuid7", 0, 0), (c"regexp", 2, ffi::SQLITE_DETERMINISTIC)];
+const SIGNATURES: [(&CStr, c_int, c_int); 4] = [
+    (c"uuid", 0, 0),
+    (c"uuid7", 0, 0),
+    (c"regexp", 2, ffi::SQLITE_DETERMINISTIC),
+    (c"quorumlite_writer", 0, 0),
+];
 
 type Function = unsafe extern "C" fn(*mut sqlite3_context, c_int, *mut *mut sqlite3_value);
 
-const fn of_slot<const SLOT: usize>() -> [Function; 3] {
-    [call::<SLOT, 0>, call::<SLOT, 1>, call::<SLOT, 2>]
+const fn of_slot<const SLOT: usize>() -> [Function; 4] {
+    [call::<SLOT, 0>, call::<SLOT, 1>, call::<SLOT, 2>, call::<SLOT, 3>]
 }
 
 /// The `encoding` only decides among functions of the same name. Ours work with any.
@@ -84,7 +90,28 @@ unsafe extern "C" fn call<const SLOT: usize, const FUNCTION: usize>(
         match FUNCTION {
             0 => uuid(api, context, 4),
             1 => uuid(api, context, 7),
-            _ => regexp(api, context, values),
+            2 => regexp(api, context, values),
+            _ => writer(api, context),
+        }
+    }
+}
+
+/// The name of the writing token. It is NULL, which is the default result of a function, for a
+/// member and for a main database that is not replicated.
+unsafe fn writer(api: &Api, context: *mut sqlite3_context) {
+    // SAFETY: see `call`. While SQLite runs a function, the file is not in a call of its own.
+    unsafe {
+        let db = (api.context_db_handle)(context);
+        let Some(connection) = Handle::main_of(api.file_control, db) else { return };
+        match connection.writer() {
+            Ok(Some(name)) => (api.result_text)(
+                context,
+                name.as_ptr().cast(),
+                name.len() as c_int,
+                ffi::SQLITE_TRANSIENT(),
+            ),
+            Ok(None) => {}
+            Err(error) => api.fail(context, error.message()),
         }
     }
 }

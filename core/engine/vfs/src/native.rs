@@ -51,6 +51,11 @@ impl Native {
         self.connection().interruption = Some(interruption);
     }
 
+    /// Sets the result of `quorumlite_writer()`, which is otherwise the name of the node's token.
+    pub fn set_writer(&mut self, name: Option<&str>) {
+        self.connection().set_writer(name);
+    }
+
     /// Whether transactions write without the lock. Their commits then only appear to succeed.
     pub fn set_speculative(&mut self, is_speculative: bool) {
         self.connection().is_speculative = is_speculative;

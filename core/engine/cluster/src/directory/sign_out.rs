@@ -4,14 +4,13 @@ use std::path::Path;
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::files;
+use quorumlite_pages::markers::TOKEN_NAME_FILE;
 use quorumlite_pages::{Places, SharedMemory};
 
 use super::lock_file::LOCK_FILE;
 use super::outbox_files::{OutboxFiles, WriteState};
 use super::{DIAL_OUT_MARKER, DataDirectory, IDENTITY_FILE, directory_error};
 
-/// Has the name of the token with which the directory first reached its cluster.
-const TOKEN_NAME_FILE: &str = "quorumlite.token-name";
 const SHARED_MEMORY_FILE: &str = "quorumlite-shm";
 /// Exists until all the rest is removed.
 const MARKER: &str = "quorumlite.signing-out";

@@ -213,6 +213,15 @@ impl Connection {
         _ = self.sqlite.set_limit(Limit::SQLITE_LIMIT_LENGTH, max_length);
     }
 
+    /// Sets the result of `quorumlite_writer()` for later statements: the name of a token, or `None`
+    /// for a member. Until the first call, it is that of this node. Whoever runs the requests of
+    /// others must call this before each, on a connection that the [`Pool`](crate::Pool) never lends.
+    pub fn set_writer(&mut self, name: Option<&str>) {
+        if let Some(native) = &mut self.native {
+            native.set_writer(name);
+        }
+    }
+
     /// Sets the limit on a value or a row, in bytes, and returns the previous one.
     pub fn limit_values(&mut self, bytes: usize) -> usize {
         let bytes = i32::try_from(bytes).unwrap_or(i32::MAX);

@@ -40,8 +40,8 @@ const SEARCH_FUNCTIONS: &str = "\
 /// The functions that this crate and the VFS add.
 const ADDED_FUNCTIONS: &str = "\
     acos acosh asin asinh atan atan2 atanh ceil ceiling cos cosh degrees exp floor ln log log10 \
-    log2 median mod percentile percentile_cont percentile_disc pi pow power radians regexp sin \
-    sinh sqrt tan tanh trunc uuid uuid7";
+    log2 median mod percentile percentile_cont percentile_disc pi pow power quorumlite_writer \
+    radians regexp sin sinh sqrt tan tanh trunc uuid uuid7";
 /// They read only their arguments and ordinary tables.
 const MODULES: &str = "\
     fts3 fts4 fts4aux fts5 fts5vocab json_each json_tree jsonb_each jsonb_tree rtree rtree_i32 \

@@ -25,6 +25,7 @@ mod reading;
 mod spare;
 mod wal_limit;
 mod write_lock;
+mod writer;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ use self::locking_mode::LockingMode;
 use self::overlay::Overlays;
 use self::page_cache::PageCache;
 use self::reading::KnownHeader;
+use self::writer::Writer;
 use crate::client::Client;
 use crate::interrupt::Interruption;
 use crate::mount::{Mount, Options};
@@ -74,6 +76,7 @@ pub(crate) struct Connection {
     /// The application treats the database as a file of its own.
     pub(crate) may_be_copied: bool,
     pub(crate) interruption: Option<Interruption>,
+    writer: Writer,
 
     // What outlasts a transaction.
     pub(crate) client: Client,
@@ -165,6 +168,7 @@ impl Connection {
             runs_single_writes: false,
             may_be_copied: false,
             interruption: None,
+            writer: Writer::Unknown,
             mount,
             name,
             client: Client::default(),
