@@ -57,6 +57,7 @@ pub struct Config {
     pub offline_writes: Option<bool>,
     pub bootstrap_expect: Option<u32>,
     pub avoid_leadership: Option<bool>,
+    pub device_label: Option<String>,
 }
 
 impl TryFrom<Config> for quorumlite::Config {
@@ -213,6 +214,9 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(v) = from.avoid_leadership {
             out = out.avoid_leadership(v);
+        }
+        if let Some(v) = from.device_label {
+            out = out.device_label(v);
         }
         let out = quorumlite::driver::apply_url(out)?;
         out.validate()?;
@@ -718,6 +722,9 @@ pub struct TokenInfo {
     pub expires_at_ms: Option<f64>,
     pub databases: Vec<String>,
     pub read_only: Vec<String>,
+    pub last_seen_at_ms: Option<f64>,
+    pub lag: Option<f64>,
+    pub label: Option<String>,
 }
 
 impl From<quorumlite::TokenInfo> for TokenInfo {
@@ -729,6 +736,9 @@ impl From<quorumlite::TokenInfo> for TokenInfo {
             expires_at_ms: from.expires_at_ms.map(|v| v as f64),
             databases: from.databases,
             read_only: from.read_only,
+            last_seen_at_ms: from.last_seen_at_ms.map(|v| v as f64),
+            lag: from.lag.map(|v| v as f64),
+            label: from.label,
         }
     }
 }

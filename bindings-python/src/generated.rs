@@ -157,6 +157,9 @@ pub(crate) fn config(from: &Bound<'_, PyAny>) -> PyResult<quorumlite::Config> {
     if let Some(v) = options::get(from, "avoid_leadership", convert::boolean).map(Some)? {
         out = out.avoid_leadership(v);
     }
+    if let Some(v) = options::optional(from, "device_label", convert::required_text)? {
+        out = out.device_label(v);
+    }
     Ok(out)
 }
 
@@ -579,6 +582,9 @@ pub(crate) struct TokenInfo {
     pub expires_at_ms: Option<u64>,
     pub databases: Vec<String>,
     pub read_only: Vec<String>,
+    pub last_seen_at_ms: Option<u64>,
+    pub lag: Option<u64>,
+    pub label: Option<String>,
 }
 
 impl From<quorumlite::TokenInfo> for TokenInfo {
@@ -590,6 +596,9 @@ impl From<quorumlite::TokenInfo> for TokenInfo {
             expires_at_ms: from.expires_at_ms,
             databases: from.databases,
             read_only: from.read_only,
+            last_seen_at_ms: from.last_seen_at_ms,
+            lag: from.lag,
+            label: from.label,
         }
     }
 }
@@ -909,6 +918,9 @@ impl<'py> IntoPyObject<'py> for TokenInfo {
         dict.set_item("expires_at_ms", self.expires_at_ms)?;
         dict.set_item("databases", self.databases)?;
         dict.set_item("read_only", self.read_only)?;
+        dict.set_item("last_seen_at_ms", self.last_seen_at_ms)?;
+        dict.set_item("lag", self.lag)?;
+        dict.set_item("label", self.label)?;
         Ok(dict)
     }
 }

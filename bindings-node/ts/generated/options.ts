@@ -53,6 +53,7 @@ export const OPTIONS = {
     ["offlineWrites", "offlineWrites", "bool"],
     ["bootstrapExpect", "bootstrapExpect", "u32"],
     ["avoidLeadership", "avoidLeadership", "bool"],
+    ["deviceLabel", "deviceLabel", "text"],
   ],
   Backups: [
     ["url", "url", "url"],

@@ -288,6 +288,12 @@ export interface NodeOptions {
    * leads while no other voter can. Default: `false`.
    */
   avoidLeadership?: boolean | undefined;
+  /**
+   * A text that the cluster lists with this device's token, such as the version of the
+   * application. It has at most 128 bytes of UTF-8 and no control characters, and needs
+   * `token`.
+   */
+  deviceLabel?: string | undefined;
 }
 
 /** Where and how a cluster backs itself up: see `backups` and `docs/guides/backups.md`. */
@@ -662,6 +668,18 @@ export interface TokenInfo {
   databases: string[];
   /** The names and patterns of the databases that it may only read. */
   readOnly: string[];
+  /**
+   * When the device was last connected, in milliseconds since 1970, if ever. The true time may
+   * be up to 6 minutes later.
+   */
+  lastSeenAtMs: number | null;
+  /**
+   * How many commits of its databases the device lacked then. For a device that needed a new
+   * copy, this is an upper bound, which counts the log entries of all databases.
+   */
+  lag: number | null;
+  /** The option `deviceLabel` that the device had then. The device chooses this text freely. */
+  label: string | null;
 }
 
 /** A hash of the pages of all databases. It is equal on all nodes at the same log index. */

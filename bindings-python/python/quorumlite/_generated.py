@@ -209,6 +209,10 @@ class Options(TypedDict, total=False):
     """Makes this voter hand leadership to another one as soon as that can take it. Use it on a
     small or distant machine that only completes the majority. It still stores all data, and
     leads while no other voter can."""
+    device_label: str | None
+    """A text that the cluster lists with this device's token, such as the version of the
+    application. It has at most 128 bytes of UTF-8 and no control characters, and needs
+    ``token``."""
 
 
 _ARGUMENTS = """
@@ -353,7 +357,10 @@ _ARGUMENTS = """
             have found each other. Nodes that start later join it.
         avoid_leadership: Makes this voter hand leadership to another one as soon as that can
             take it. Use it on a small or distant machine that only completes the majority. It
-            still stores all data, and leads while no other voter can."""
+            still stores all data, and leads while no other voter can.
+        device_label: A text that the cluster lists with this device's token, such as the
+            version of the application. It has at most 128 bytes of UTF-8 and no control
+            characters, and needs ``token``."""
 
 
 def expand_options[F: Callable[..., Any]](function: F) -> F:
@@ -412,6 +419,7 @@ def expand_options[F: Callable[..., Any]](function: F) -> F:
         offline_writes: bool = False,
         bootstrap_expect: int | None = None,
         avoid_leadership: bool = False,
+        device_label: str | None = None,
     ) -> Any:
         return function(
             dir,
@@ -465,6 +473,7 @@ def expand_options[F: Callable[..., Any]](function: F) -> F:
             offline_writes=offline_writes,
             bootstrap_expect=bootstrap_expect,
             avoid_leadership=avoid_leadership,
+            device_label=device_label,
         )
 
     open.__module__, open.__qualname__ = function.__module__, function.__qualname__
@@ -1145,6 +1154,15 @@ class TokenInfo(Record):
     """The names and patterns of the databases that the device may use."""
     read_only: list[str]
     """The names and patterns of the databases that it may only read."""
+    last_seen_at_ms: int | None
+    """When the device was last connected, in milliseconds since 1970, if ever. The true time
+    may be up to 6 minutes later."""
+    lag: int | None
+    """How many commits of its databases the device lacked then. For a device that needed a new
+    copy, this is an upper bound, which counts the log entries of all databases."""
+    label: str | None
+    """The option ``device_label`` that the device had then. The device chooses this text
+    freely."""
 
 
 def make_token_info(fields: dict[str, Any]) -> TokenInfo:
@@ -1155,6 +1173,9 @@ def make_token_info(fields: dict[str, Any]) -> TokenInfo:
         fields["expires_at_ms"],
         fields["databases"],
         fields["read_only"],
+        fields["last_seen_at_ms"],
+        fields["lag"],
+        fields["label"],
     )
 
 

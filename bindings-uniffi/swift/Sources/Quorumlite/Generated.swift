@@ -318,6 +318,10 @@ public struct Config: Sendable, Hashable {
     /// small or distant machine that only completes the majority. It still stores all data, and
     /// leads while no other voter can.
     public var avoidLeadership: Bool
+    /// A text that the cluster lists with this device's token, such as the version of the
+    /// application. It has at most 128 bytes of UTF-8 and no control characters, and needs
+    /// `token`.
+    public var deviceLabel: String?
 
     public init(
         directory: String,
@@ -370,7 +374,8 @@ public struct Config: Sendable, Hashable {
         startTimeout: TimeInterval? = nil,
         offlineWrites: Bool = false,
         bootstrapExpect: UInt32? = nil,
-        avoidLeadership: Bool = false
+        avoidLeadership: Bool = false,
+        deviceLabel: String? = nil
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -423,6 +428,7 @@ public struct Config: Sendable, Hashable {
         self.offlineWrites = offlineWrites
         self.bootstrapExpect = bootstrapExpect
         self.avoidLeadership = avoidLeadership
+        self.deviceLabel = deviceLabel
     }
 
     var native: QuorumliteFFI.Config {
@@ -477,7 +483,8 @@ public struct Config: Sendable, Hashable {
             startTimeout: startTimeout,
             offlineWrites: offlineWrites,
             bootstrapExpect: bootstrapExpect,
-            avoidLeadership: avoidLeadership
+            avoidLeadership: avoidLeadership,
+            deviceLabel: deviceLabel
         )
     }
 }
@@ -951,6 +958,14 @@ public struct TokenInfo: Sendable, Hashable {
     public let databases: [String]
     /// The names and patterns of the databases that it may only read.
     public let readOnly: [String]
+    /// When the device was last connected, in milliseconds since 1970, if ever. The true time
+    /// may be up to 6 minutes later.
+    public let lastSeenAtMs: UInt64?
+    /// How many commits of its databases the device lacked then. For a device that needed a new
+    /// copy, this is an upper bound, which counts the log entries of all databases.
+    public let lag: UInt64?
+    /// The option `deviceLabel` that the device had then. The device chooses this text freely.
+    public let label: String?
 }
 
 extension TokenInfo {
@@ -961,6 +976,9 @@ extension TokenInfo {
         expiresAtMs = native.expiresAtMs
         databases = native.databases
         readOnly = native.readOnly
+        lastSeenAtMs = native.lastSeenAtMs
+        lag = native.lag
+        label = native.label
     }
 }
 

@@ -26,9 +26,25 @@ pub struct TokenInfo {
     pub databases: Vec<String>,
     /// The names and patterns of the databases that it may only read.
     pub read_only: Vec<String>,
+    /// When the device was last connected, in milliseconds since 1970, if ever. The true time may
+    /// be up to 6 minutes later.
+    pub last_seen_at_ms: Option<u64>,
+    /// How many commits of its databases the device lacked then. For a device that needed a new
+    /// copy, this is an upper bound, which counts the log entries of all databases.
+    pub lag: Option<u64>,
+    /// The option `device_label` that the device had then. The device chooses this text freely.
+    pub label: Option<String>,
 }
 
-serialize_fields!(TokenInfo: name, rights, issued_at_ms, expires_at_ms, databases, read_only);
+serialize_fields!(TokenInfo: name, rights, issued_at_ms, expires_at_ms, databases, read_only, last_seen_at_ms, lag, label);
+
+/// The longest label of a device, in bytes.
+pub const MAX_LABEL_BYTES: usize = 128;
+
+/// Whether a device may have this label, which is one short line.
+pub fn is_valid_label(label: &str) -> bool {
+    label.len() <= MAX_LABEL_BYTES && !label.contains(char::is_control)
+}
 
 /// A caller that has presented a token instead of the cluster's credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]

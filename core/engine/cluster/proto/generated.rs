@@ -357,6 +357,8 @@ pub struct NodeOptions {
     pub check_interval_ns: u64,
     #[prost(uint64, tag = "9")]
     pub failure_timeout_ns: u64,
+    #[prost(string, optional, tag = "10")]
+    pub device_label: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NetworkOptions {

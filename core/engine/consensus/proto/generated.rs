@@ -181,7 +181,7 @@ pub struct TransferRequest {
     pub last_log_id: ::core::option::Option<LogId>,
 }
 /// Requests the applied entries after the replica's position.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowRequest {
     /// The replica's last applied entry; absent if it has no usable database.
     #[prost(message, optional, tag = "1")]
@@ -192,6 +192,9 @@ pub struct FollowRequest {
     /// `FollowResponse.term` of the last answer.
     #[prost(uint64, tag = "4")]
     pub term: u64,
+    /// The option `device_label`.
+    #[prost(string, optional, tag = "10")]
+    pub label: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The answer to `FollowRequest`.
 #[derive(Clone, PartialEq, ::prost::Message)]

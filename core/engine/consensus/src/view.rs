@@ -38,6 +38,19 @@ impl Consensus {
         Ok(self.pages.index.last(&token.patterns()).max(token.changed_index))
     }
 
+    /// How many commits `device` lacks, which has applied the log index `theirs`. If they are not
+    /// known singly, every entry up to the last of them counts.
+    ///
+    /// # Errors
+    /// `FORBIDDEN_TOKEN`.
+    pub fn lag_of(&self, device: &Device, theirs: u64) -> Result<u64> {
+        let token = self.database.token_of(device, self.log_time_us())?;
+        match self.pages.index.after(&token.patterns(), theirs) {
+            Some(indexes) if theirs >= token.changed_index => Ok(indexes.len() as u64),
+            _ => Ok(self.last_index_for(device)?.saturating_sub(theirs)),
+        }
+    }
+
     /// The applied entries that `device`, which is at `theirs`, lacks. `None` if it needs a view
     /// instead.
     ///

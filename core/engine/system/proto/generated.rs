@@ -188,12 +188,12 @@ pub struct Command {
     /// With `create_feed`: the feed's ID and the end of its snapshot.
     #[prost(message, optional, tag = "15")]
     pub records: ::core::option::Option<FeedRecords>,
-    #[prost(oneof = "command::Action", tags = "4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 16")]
+    #[prost(oneof = "command::Action", tags = "4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 16, 21")]
     pub action: ::core::option::Option<command::Action>,
 }
 /// Nested message and enum types in `Command`.
 pub mod command {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Action {
         #[prost(message, tag = "4")]
         TakeLock(super::Claim),
@@ -222,6 +222,9 @@ pub mod command {
         /// The fingerprint of the key of the automatic backups from now on. Needs feature version 2.
         #[prost(string, tag = "16")]
         RotateBackupKey(::prost::alloc::string::String),
+        /// Needs `SIGHTINGS_FEATURE_VERSION`.
+        #[prost(message, tag = "21")]
+        RecordSightings(super::Sightings),
     }
 }
 /// A request for a lock.
@@ -281,6 +284,32 @@ pub struct UpdateToken {
 pub struct Patterns {
     #[prost(string, repeated, tag = "1")]
     pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The latest polls of devices at one member.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Sightings {
+    #[prost(message, repeated, tag = "1")]
+    pub devices: ::prost::alloc::vec::Vec<NamedSighting>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NamedSighting {
+    /// The name of the token.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub sighting: ::core::option::Option<Sighting>,
+}
+/// A poll of a device.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Sighting {
+    /// The log time of the member that got it.
+    #[prost(sint64, tag = "1")]
+    pub seen_us: i64,
+    /// See `TokenInfo`.
+    #[prost(uint64, tag = "2")]
+    pub lag: u64,
+    #[prost(string, optional, tag = "3")]
+    pub label: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateFeed {
@@ -563,6 +592,20 @@ pub struct StoredToken {
     /// The names and patterns that it only reads.
     #[prost(string, repeated, tag = "8")]
     pub read_only: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent until a poll of the device is logged.
+    #[prost(message, optional, tag = "20")]
+    pub last_seen: ::core::option::Option<StoredSighting>,
+}
+/// The last poll of a device that was logged.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredSighting {
+    #[prost(message, optional, tag = "1")]
+    pub sighting: ::core::option::Option<Sighting>,
+    #[prost(sint64, tag = "2")]
+    pub logged_us: i64,
+    /// How many sightings were logged beyond one for each period. See `state/sightings.rs`.
+    #[prost(uint32, tag = "3")]
+    pub advances: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredFeeds {

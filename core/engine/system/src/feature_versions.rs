@@ -23,6 +23,8 @@ pub const LOSSY_FEEDS_FEATURE_VERSION: u32 = 3;
 pub(crate) const REISSUE_FEATURE_VERSION: u32 = 3;
 /// From this feature version on, a token can be updated, and can have databases that it only reads.
 pub const TOKEN_RIGHTS_FEATURE_VERSION: u32 = 3;
+/// From this feature version on, the log records when devices were last seen.
+pub const SIGHTINGS_FEATURE_VERSION: u32 = 3;
 
 /// The feature versions that a build can apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

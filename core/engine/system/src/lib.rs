@@ -44,7 +44,7 @@ pub use check::{catalog_of, check_database, verify_image};
 pub use database::Database;
 pub use feature_versions::{
     COMMON_FEATURE_VERSION, FIRST_FEATURE_VERSION, FeatureVersions, LOSSY_FEEDS_FEATURE_VERSION,
-    TOKEN_RIGHTS_FEATURE_VERSION,
+    SIGHTINGS_FEATURE_VERSION, TOKEN_RIGHTS_FEATURE_VERSION,
 };
 pub use health::{Condition, Health};
 pub use image::Image;
@@ -57,6 +57,6 @@ pub use state::catalog::Catalog;
 pub use state::keys::Key;
 pub use state::leases::Fence;
 pub use state::outboxes::{EPOCH_LEN, changed_keys, outbox_result};
-pub use state::{leases, tokens};
+pub use state::{leases, sightings, tokens};
 pub use storage::errors::is_disk_full;
 pub use writer::{Entry, EntryKind, Writer};

@@ -51,6 +51,7 @@ pub(super) const URL_OPTIONS: &[(&str, &str)] = &[
     ("offline_writes", "bool"),
     ("bootstrap_expect", "u32"),
     ("avoid_leadership", "bool"),
+    ("device_label", "text"),
 ];
 
 /// Sets one of [`URL_OPTIONS`] to a value of its kind.
@@ -102,6 +103,7 @@ pub(super) fn set(config: Config, name: &str, value: UrlValue) -> Result<Config>
         ("offline_writes", UrlValue::Bool(v)) => config.offline_writes(v),
         ("bootstrap_expect", UrlValue::Integer(v)) => config.bootstrap_expect(count(name, v)?),
         ("avoid_leadership", UrlValue::Bool(v)) => config.avoid_leadership(v),
+        ("device_label", UrlValue::Text(v)) => config.device_label(v),
         _ => config,
     })
 }

@@ -2,6 +2,7 @@
 
 mod commands;
 mod requests;
+mod sightings;
 mod tenants;
 
 use std::sync::Arc;

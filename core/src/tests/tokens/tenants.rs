@@ -82,7 +82,9 @@ async fn no_request_reveals_or_changes_another_database() {
     write_as_other_tenant(&node, 2).await;
     ask(Method::Execute, execute(OWN, "INSERT INTO t VALUES ('of-ann')")).await.unwrap();
     write_as_other_tenant(&node, 3).await;
-    let follow = |applied| codec::encode(&proto::FollowRequest { applied, wait_ms: 1, term: 0 });
+    let follow = |applied| {
+        codec::encode(&proto::FollowRequest { applied, wait_ms: 1, ..Default::default() })
+    };
     assert!(contains(&ask(Method::Follow, follow(start)).await.unwrap(), "of-ann"));
     assert!(contains(&ask(Method::FetchDatabase, fetch(OWN)).await.unwrap(), "of-ann"));
 

@@ -180,6 +180,11 @@ pub struct Flags {
     /// leads while no other voter can.
     #[arg(long, hide_short_help = true)]
     pub avoid_leadership: bool,
+    /// A text that the cluster lists with this device's token, such as the version of the
+    /// application. It has at most 128 bytes of UTF-8 and no control characters, and needs
+    /// `token`.
+    #[arg(long, hide_short_help = true)]
+    pub device_label: Option<String>,
 }
 
 impl Flags {
@@ -294,6 +299,9 @@ impl Flags {
         }
         if let Some(v) = self.avoid_leadership.then_some(true) {
             out = out.avoid_leadership(v);
+        }
+        if let Some(v) = &self.device_label {
+            out = out.device_label(v);
         }
         out
     }

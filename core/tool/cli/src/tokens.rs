@@ -83,8 +83,17 @@ fn write_token(token: &TokenInfo, out: &mut dyn Write) -> io::Result<()> {
     write!(out, "{} ({} {}): ", token.name, token.rights, token.databases.join(", "))?;
     write!(out, "issued {}, ", time(token.issued_at_ms)?)?;
     match token.expires_at_ms.map(time).transpose()? {
-        None => writeln!(out, "does not expire"),
-        Some(end) if end <= Timestamp::now() => writeln!(out, "expired {end}"),
-        Some(end) => writeln!(out, "expires {end}"),
+        None => write!(out, "does not expire, ")?,
+        Some(end) if end <= Timestamp::now() => write!(out, "expired {end}, ")?,
+        Some(end) => write!(out, "expires {end}, ")?,
     }
+    match token.last_seen_at_ms.zip(token.lag) {
+        None => write!(out, "not seen yet")?,
+        Some((seen, lag)) => write!(out, "last seen {} with lag {lag}", time(seen)?)?,
+    }
+    // Quoted and escaped, because the device chooses it.
+    if let Some(label) = &token.label {
+        write!(out, ", label {label:?}")?;
+    }
+    writeln!(out)
 }

@@ -176,11 +176,11 @@ fn create_services(
     let reads = Reads::new(&replica, &router, &read_lease, pool);
     let acknowledger = Acknowledger::new(&router, &read_lease);
     let databases = Databases::new(&replica, &peers, &reads, &acknowledger, pending_writes, config);
+    let writes = Writes::new(&replica, &peers, &databases, &acknowledger, request_ids);
     Arc::new(Services {
-        writes: Writes::new(&replica, &peers, &databases, &acknowledger, request_ids),
         membership: MembershipService::new(&replica, &peers, &router),
         backups: BackupService::new(&replica, &peers, events.clone()),
-        source: Source::new(&replica, &reads),
+        source: Source::new(&replica, &reads, &writes),
         devices: DeviceAccess::new(&replica),
         failover: Failover::new(&replica),
         consensus: replica.consensus.clone(),
@@ -188,6 +188,7 @@ fn create_services(
         router,
         read_lease,
         reads,
+        writes,
         acknowledger,
         databases,
         replica,

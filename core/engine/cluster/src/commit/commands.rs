@@ -8,7 +8,7 @@ use quorumlite_base::error::{Effect, Result};
 use quorumlite_consensus::{Commit, Growth, not_ready};
 use quorumlite_system::leases::LONGEST_NAME;
 use quorumlite_system::proto::{Command, RequestId};
-use quorumlite_system::{Action, CommandResult, stored_error};
+use quorumlite_system::{Action, CommandResult, sightings, stored_error};
 
 use super::decider::Decider;
 use super::gates::{Entered, Subject, exclusive};
@@ -23,7 +23,7 @@ impl Decider {
     /// The command's own, which have a log index; otherwise as [`Decider::handle`].
     pub(crate) async fn handle_command(self: &Arc<Self>, request: CommandRequest) -> CommandResult {
         let CommandRequest { command, timeout_ms, read_lease } = request;
-        let Some(Command { id: Some(id), action: Some(action), fence, .. }) = command else {
+        let Some(Command { id: Some(id), action: Some(mut action), fence, .. }) = command else {
             return Err(codec::malformed("a command"));
         };
         let consensus = &self.replica.consensus;
@@ -31,6 +31,15 @@ impl Decider {
             consensus.leadership.check_leader()?;
             let entered = self.gates.enter(exclusive(changed_by(&action, id)?)).await;
             let term = self.current_term().await?;
+            // Several members may report one device at the same time.
+            if let Action::RecordSightings(seen) = &mut action {
+                let tokens = consensus.system_database().watch_tokens();
+                let now_us = consensus.log_time_us();
+                sightings::keep_due(&tokens.borrow(), seen, now_us);
+                if seen.devices.is_empty() {
+                    return Ok(Vec::new());
+                }
+            }
             let command =
                 Command { id: Some(id), action: Some(action), fence, ..Command::default() };
             let append = self.clone().append_command(command, term, entered);
@@ -89,6 +98,7 @@ fn changed_by(action: &Action, id: RequestId) -> Result<Vec<Subject>> {
         Action::IssueToken(token) => vec![Subject::Token(token.name.clone())],
         Action::UpdateToken(update) => vec![Subject::Token(update.name.clone())],
         Action::RevokeToken(name) => vec![Subject::Token(name.clone())],
+        Action::RecordSightings(_) => vec![Subject::Sightings],
         Action::CreateFeed(feed) => {
             let definition = codec::present(feed.definition.as_ref(), "a feed")?;
             let own =

@@ -28,6 +28,8 @@ pub(crate) enum Subject {
     /// Its holder.
     Lock(String),
     Token(String),
+    /// When the devices were last seen.
+    Sightings,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

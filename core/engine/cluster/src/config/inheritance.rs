@@ -31,6 +31,7 @@ impl Config {
             max_log_bytes: self.max_log_bytes,
             check_interval_ns: nanoseconds(self.check_interval),
             failure_timeout_ns: nanoseconds(self.failure_timeout),
+            device_label: self.device_label.clone(),
         }
     }
 
@@ -53,6 +54,9 @@ impl Config {
         }
         if self.read_leases == defaults.read_leases {
             self.read_leases = node.read_leases;
+        }
+        if self.device_label.is_none() {
+            self.device_label = node.device_label;
         }
         if self.max_database_bytes.is_none() {
             self.max_database_bytes = node.max_database_bytes;
@@ -276,6 +280,7 @@ mod tests {
     #[test]
     fn omitted_options_of_the_node_are_inherited() {
         let device = Config::new("data").role(Role::Learner).join(["a:1"]).token("token");
+        let device = device.device_label("2.1");
         let with_certificates = Config::new("data").listen("a:1").ca("a").cert("b").key("c");
         for owner in [member(), device, with_certificates] {
             assert_eq!(Config::new("data").inherit(owner.node_options()), owner);

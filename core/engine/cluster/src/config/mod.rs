@@ -67,6 +67,7 @@ pub struct Config {
     pub(crate) announce: bool,
     pub(crate) read_leases: bool,
     pub(crate) avoid_leadership: bool,
+    pub(crate) device_label: Option<String>,
     #[doc(hidden)]
     pub database: Option<String>,
     #[doc(hidden)]
@@ -495,6 +496,13 @@ impl Config {
         self.avoid_leadership = avoid;
         self
     }
+
+    /// A text that the cluster lists with this device's token, such as the version of the
+    /// application. It has at most 128 bytes of UTF-8 and no control characters, and needs `token`.
+    pub fn device_label(mut self, label: impl Into<String>) -> Self {
+        self.device_label = Some(label.into());
+        self
+    }
 }
 
 impl Config {
@@ -534,6 +542,7 @@ impl Config {
             announce: false,
             read_leases: true,
             avoid_leadership: false,
+            device_label: None,
             database: None,
             socket: true,
             role: Role::Voter,

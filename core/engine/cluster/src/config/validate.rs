@@ -10,6 +10,7 @@ use quorumlite_base::address::{split_address, validate_node_id};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::temporary_folder::TemporaryFolder;
 use quorumlite_base::role::Role;
+use quorumlite_base::token::{MAX_LABEL_BYTES, is_valid_label};
 use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_consensus::Timing;
 use quorumlite_transport::local_network::is_local_network;
@@ -67,6 +68,19 @@ impl Config {
         Err(Error::invalid(message))
     }
 
+    fn validate_device_label(&self) -> Result<()> {
+        match &self.device_label {
+            Some(label) if !is_valid_label(label) => Err(Error::invalid(format!(
+                "device_label must have at most {MAX_LABEL_BYTES} bytes, and no control characters \
+                 such as line breaks"
+            ))),
+            Some(_) if self.token.is_none() => {
+                Err(Error::invalid("device_label is listed with a token: set token, or omit it"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Checks every option by itself and against the others. A URL must have been applied first,
     /// with `driver::apply_url`.
     ///
@@ -78,6 +92,7 @@ impl Config {
             return Err(url.not_a_directory());
         }
         self.parsed_token()?;
+        self.validate_device_label()?;
         let security = self.security()?;
         if self.dir.as_os_str().is_empty() {
             return Err(Error::invalid(
@@ -347,6 +362,7 @@ impl Config {
             ("failure_timeout", digest(&self.failure_timeout)),
             ("bootstrap_expect", digest(&self.bootstrap_expect)),
             ("avoid_leadership", digest(&self.avoid_leadership)),
+            ("device_label", digest(&self.device_label)),
         ]
     }
 

@@ -3,7 +3,7 @@
 //! A device follows a member through [`dial_out`], and keeps its writes in an [`outbox`] until the
 //! cluster has them. On the member, [`tokens`] issues tokens, [`access`] admits their holders, and
 //! [`authorize`] decides each request. SQLite's authorizer restricts the statements when the leader
-//! runs them.
+//! runs them. [`sightings`] records when each device was last connected.
 
 mod access;
 mod authorize;
@@ -11,9 +11,11 @@ pub(crate) mod dial_out;
 mod indexes;
 pub(crate) mod outbox;
 mod paths;
+mod sightings;
 mod tokens;
 
 pub(crate) use access::DeviceAccess;
 pub(crate) use indexes::lower_indexes;
 pub(crate) use paths::{hide_paths, without_paths};
+pub(crate) use sightings::SightingLog;
 pub use tokens::Tokens;

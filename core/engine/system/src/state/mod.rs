@@ -8,4 +8,5 @@ pub(crate) mod keys;
 pub mod leases;
 pub(crate) mod outboxes;
 pub(crate) mod permissions;
+pub mod sightings;
 pub mod tokens;

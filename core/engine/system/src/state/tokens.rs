@@ -24,7 +24,12 @@ impl StoredToken {
 
     pub fn info(&self, name: &str) -> TokenInfo {
         let ms = |us: i64| (us / 1000).max(0).cast_unsigned();
+        let last_seen = self.last_seen.as_ref();
+        let sighting = last_seen.and_then(|stored| stored.sighting.as_ref());
         TokenInfo {
+            last_seen_at_ms: last_seen.map(|stored| ms(stored.seen_us())),
+            lag: sighting.map(|sighting| sighting.lag),
+            label: sighting.and_then(|sighting| sighting.label.clone()),
             name: name.to_owned(),
             rights: self.rights(),
             issued_at_ms: ms(self.issued_us),
@@ -121,6 +126,7 @@ pub(crate) fn issue(
         databases,
         changed_index: index,
         read_only,
+        last_seen: all.get(&name).and_then(|earlier| earlier.last_seen.clone()),
     };
     rows.put(Table::Tokens.named(&name), &token);
     all.insert(name, token);

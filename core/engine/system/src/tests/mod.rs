@@ -5,6 +5,7 @@ mod keys;
 mod locks;
 mod outboxes;
 mod requests;
+mod sightings;
 mod storage;
 mod tokens;
 

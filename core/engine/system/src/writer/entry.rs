@@ -17,7 +17,7 @@ use crate::proto::{Command, Commits, KeyRotation, Receipts};
 use crate::state::applied::Position;
 use crate::state::keys::Key;
 use crate::state::leases::ClaimResult;
-use crate::state::{catalog, keys, permissions, tokens};
+use crate::state::{catalog, keys, permissions, sightings, tokens};
 use crate::storage::rows::Table;
 
 #[derive(Debug, Clone)]
@@ -184,6 +184,14 @@ impl Writer {
                     .tokens
                     .send_modify(|all| revoked = tokens::revoke(rows, all, &name, keeps_device));
                 revoked.map(no_rows)
+            }
+            Action::RecordSightings(seen) => {
+                // No access changes, so the connections that watch the tokens are not woken.
+                shared.tokens.send_if_modified(|all| {
+                    sightings::record(rows, all, seen, self.applied.timestamp_us);
+                    false
+                });
+                Ok(Rows::default())
             }
             Action::RotateBackupKey(fingerprint) => {
                 let rotation = KeyRotation { fingerprint, index };

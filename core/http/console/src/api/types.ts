@@ -133,4 +133,7 @@ export interface DeviceToken {
   databases: string[];
   issued_at_ms: number;
   expires_at_ms: number | null;
+  last_seen_at_ms: number | null;
+  lag: number | null;
+  label: string | null;
 }

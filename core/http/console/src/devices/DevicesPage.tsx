@@ -42,7 +42,18 @@ export function DevicesPage({ databases }: PageProps) {
         {tokens.length ? (
           <Table
             title="Device tokens"
-            headings={["Name", "State", "Rights", "Databases", "Issued", "Expires", ""]}
+            headings={[
+              "Name",
+              "State",
+              "Rights",
+              "Databases",
+              "Last seen",
+              "Lag",
+              "Label",
+              "Issued",
+              "Expires",
+              "",
+            ]}
           >
             {tokens.map((token) => (
               <TokenRow key={token.name} token={token} onRevoke={() => revoke(token.name)} />
@@ -83,7 +94,7 @@ export function DevicesPage({ databases }: PageProps) {
 }
 
 function TokenRow({ token, onRevoke }: { token: DeviceToken; onRevoke(): Promise<void> }) {
-  const { name, rights, issued_at_ms, expires_at_ms } = token;
+  const { name, rights, issued_at_ms, expires_at_ms, last_seen_at_ms, lag, label } = token;
   const expired = expires_at_ms !== null && expires_at_ms <= Date.now();
   return (
     <tr>
@@ -93,6 +104,13 @@ function TokenRow({ token, onRevoke }: { token: DeviceToken; onRevoke(): Promise
       </td>
       <td data-label="Rights">{rights}</td>
       <td data-label="Databases">{token.databases.join(", ")}</td>
+      <td data-label="Last seen">
+        {last_seen_at_ms === null ? "Not yet" : dateTime(last_seen_at_ms)}
+      </td>
+      <td data-label="Lag">{lag === null ? "" : plural(lag, "commit")}</td>
+      <td data-label="Label">
+        <bdi>{label}</bdi>
+      </td>
       <td data-label="Issued">{dateTime(issued_at_ms)}</td>
       <td data-label="Expires">{expires_at_ms === null ? "Never" : dateTime(expires_at_ms)}</td>
       <td class="actions">

@@ -315,6 +315,12 @@ pub(crate) struct TokenInfo {
     pub databases: Vec<String>,
     #[prost(string, repeated, tag = "97529225")]
     pub read_only: Vec<String>,
+    #[prost(uint64, optional, tag = "74696606")]
+    pub last_seen_at_ms: Option<u64>,
+    #[prost(uint64, optional, tag = "97571179")]
+    pub lag: Option<u64>,
+    #[prost(string, optional, tag = "45866248")]
+    pub label: Option<String>,
 }
 
 impl From<quorumlite_base::status::TokenInfo> for TokenInfo {
@@ -326,6 +332,9 @@ impl From<quorumlite_base::status::TokenInfo> for TokenInfo {
             expires_at_ms: from.expires_at_ms,
             databases: from.databases,
             read_only: from.read_only,
+            last_seen_at_ms: from.last_seen_at_ms,
+            lag: from.lag,
+            label: from.label,
         }
     }
 }
@@ -476,6 +485,9 @@ impl From<TokenInfo> for quorumlite_base::status::TokenInfo {
             expires_at_ms: from.expires_at_ms,
             databases: from.databases,
             read_only: from.read_only,
+            last_seen_at_ms: from.last_seen_at_ms,
+            lag: from.lag,
+            label: from.label,
         }
     }
 }

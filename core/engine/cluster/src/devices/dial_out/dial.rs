@@ -36,6 +36,7 @@ pub(super) async fn dial(
     uplink: &Uplink,
     join: &[String],
     skip: usize,
+    label: Option<&str>,
 ) -> Result<(Connection, FollowResponse)> {
     let mut addresses = candidates(replica, join).await;
     addresses.rotate_left(skip % addresses.len());
@@ -43,7 +44,9 @@ pub(super) async fn dial(
     let mut errors = Vec::new();
     while !addresses.is_empty() || !attempts.is_empty() {
         if let Some((address, is_configured)) = addresses.pop_front() {
-            attempts.push(async move { (attempt(replica, uplink, &address).await, is_configured) });
+            attempts.push(async move {
+                (attempt(replica, uplink, &address, label).await, is_configured)
+            });
         }
         tokio::select! {
             biased;
@@ -93,10 +96,12 @@ async fn attempt(
     replica: &Replica,
     uplink: &Uplink,
     address: &str,
+    label: Option<&str>,
 ) -> Result<(Connection, FollowResponse)> {
     let link = replica.client.link(address).await?;
     let sent = env::now();
     let request = replica.consensus.follow_request(replica.token_patterns().as_deref());
+    let request = FollowRequest { label: label.map(str::to_owned), ..request };
     let response = poll(replica, &link, &request).await?;
     match link.peer.cluster_id {
         Some(cluster) if response.term != 0 => replica.identity.adopt(cluster)?,

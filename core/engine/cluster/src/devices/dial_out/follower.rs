@@ -68,6 +68,7 @@ pub(crate) async fn enter(
         uplink: uplink.clone(),
         observer: observer.clone(),
         join: config.join.clone(),
+        label: config.device_label.clone(),
     };
     let span = tracing::info_span!("cluster", node = replica.node_id());
     env::spawn_tracked(tasks, follower.run(stop.clone()).instrument(span));
@@ -129,6 +130,7 @@ struct Follower {
     uplink: Arc<Uplink>,
     observer: Arc<Observer>,
     join: Vec<String>,
+    label: Option<String>,
 }
 
 impl Follower {
@@ -159,7 +161,9 @@ impl Follower {
         loop {
             let began = env::now();
             // Start with another member each time, in case one accepts but cannot serve.
-            let dialled = dial(&self.replica, &self.uplink, &self.join, failures as usize).await;
+            let label = self.label.as_deref();
+            let dialled =
+                dial(&self.replica, &self.uplink, &self.join, failures as usize, label).await;
             failures = failures.saturating_add(1);
             match dialled {
                 Ok((connection, first)) => self.serve(connection, first, &mut failures).await,
@@ -225,7 +229,9 @@ impl Follower {
             let patterns = self.replica.token_patterns();
             let patterns = patterns.as_deref();
             let wait_ms = if term == 0 { LEADER_WAIT } else { POLL_WAIT }.as_millis() as u64;
-            let request = FollowRequest { wait_ms, term, ..consensus.follow_request(patterns) };
+            let label = self.label.clone();
+            let request =
+                FollowRequest { wait_ms, term, label, ..consensus.follow_request(patterns) };
             let step = async {
                 let response = poll(&self.replica, &connection.link, &request).await?;
                 if term == 0 && response.term == 0 && response.entries.is_empty() {

@@ -1,6 +1,7 @@
 //! [`Source`]: serves a member's log and pages to dial-out replicas.
 //!
-//! Each request carries the replica's position. The member remembers no replica and waits for none.
+//! Each request carries the replica's position. No answer depends on an earlier one, and the member
+//! waits for no replica.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,10 +19,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::codec;
+use crate::devices::SightingLog;
 use crate::proto::{FollowRequest, FollowResponse, Method, OutboxPositions, ViewRequest};
 use crate::replica::Replica;
 use crate::routing::deadline::deadline;
 use crate::routing::reads::Reads;
+use crate::writes::Writes;
 use quorumlite_consensus::{Requester, not_ready, other_history};
 
 /// How long this member may take to catch up with a replica that comes from another.
@@ -30,14 +33,20 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Source {
     replica: Arc<Replica>,
     reads: Arc<Reads>,
+    sightings: SightingLog,
     stopped: CancellationToken,
 }
 
 impl Source {
-    pub(crate) fn new(replica: &Arc<Replica>, reads: &Arc<Reads>) -> Arc<Self> {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        reads: &Arc<Reads>,
+        writes: &Arc<Writes>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             replica: replica.clone(),
             reads: reads.clone(),
+            sightings: SightingLog::new(replica, writes),
             stopped: CancellationToken::new(),
         })
     }
@@ -46,7 +55,7 @@ impl Source {
     pub(crate) fn start(self: Arc<Self>, tasks: &TaskTracker, stop: &CancellationToken) {
         let stop = stop.clone();
         env::spawn_tracked(tasks, async move {
-            stop.cancelled().await;
+            stop.run_until_cancelled(self.sightings.run()).await;
             self.stopped.cancel();
         });
     }
@@ -153,6 +162,9 @@ impl Source {
         let after = request.applied.map_or(0, |at| at.index);
         let device = peer.device.as_ref();
         self.catch_up_with(after).await?;
+        if let Some(device) = device {
+            self.sightings.note(device, consensus.lag_of(device, after)?, request.label.clone());
+        }
         let check = || match device {
             Some(device) => {
                 consensus.entries_for(device, request.applied).map(|entries| entries.is_none())

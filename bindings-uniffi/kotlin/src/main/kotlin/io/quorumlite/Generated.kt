@@ -350,12 +350,18 @@ public data class Config(
      * leads while no other voter can.
      */
     val avoidLeadership: Boolean = false,
+    /**
+     * A text that the cluster lists with this device's token, such as the version of the
+     * application. It has at most 128 bytes of UTF-8 and no control characters, and needs
+     * `token`.
+     */
+    val deviceLabel: String? = null,
 ) {
     /** The defaults for a directory. Use `copy` to set other options. */
     public constructor(dir: java.nio.file.Path) : this(dir.toString())
 
     /** Omits secrets, so that they cannot reach a log. */
-    override fun toString(): String = mapOf("dir" to dir, "nodeId" to nodeId, "listen" to listen, "advertise" to advertise, "join" to join, "peers" to peers, "secret" to secret?.let { "..." }, "ca" to ca, "cert" to cert, "key" to key, "insecure" to insecure, "role" to role, "timeout" to timeout, "consistency" to consistency, "maxLogBytes" to maxLogBytes, "checkInterval" to checkInterval, "failureDomain" to failureDomain, "voters" to voters, "announce" to announce, "socket" to socket, "backups" to backups, "restore" to restore, "credentials" to credentials.keys, "webhookCa" to webhookCa, "webhookCert" to webhookCert, "webhookKey" to webhookKey, "http" to http, "httpAdvertise" to httpAdvertise, "httpUsers" to httpUsers, "httpAllowAnonymous" to httpAllowAnonymous, "httpCert" to httpCert, "httpKey" to httpKey, "httpClientCa" to httpClientCa, "httpOrigins" to httpOrigins, "httpHosts" to httpHosts, "httpStoredValues" to httpStoredValues, "rqliteDefaults" to rqliteDefaults, "secureDelete" to secureDelete, "exclusive" to exclusive, "acceptedSecrets" to acceptedSecrets.map { "..." }, "maxDatabaseBytes" to maxDatabaseBytes, "importFile" to importFile, "token" to token?.let { "..." }, "readLeases" to readLeases, "database" to database, "failureTimeout" to failureTimeout, "maxCacheBytes" to maxCacheBytes, "startTimeout" to startTimeout, "offlineWrites" to offlineWrites, "bootstrapExpect" to bootstrapExpect, "avoidLeadership" to avoidLeadership).entries.joinToString(prefix = "Config(", postfix = ")")
+    override fun toString(): String = mapOf("dir" to dir, "nodeId" to nodeId, "listen" to listen, "advertise" to advertise, "join" to join, "peers" to peers, "secret" to secret?.let { "..." }, "ca" to ca, "cert" to cert, "key" to key, "insecure" to insecure, "role" to role, "timeout" to timeout, "consistency" to consistency, "maxLogBytes" to maxLogBytes, "checkInterval" to checkInterval, "failureDomain" to failureDomain, "voters" to voters, "announce" to announce, "socket" to socket, "backups" to backups, "restore" to restore, "credentials" to credentials.keys, "webhookCa" to webhookCa, "webhookCert" to webhookCert, "webhookKey" to webhookKey, "http" to http, "httpAdvertise" to httpAdvertise, "httpUsers" to httpUsers, "httpAllowAnonymous" to httpAllowAnonymous, "httpCert" to httpCert, "httpKey" to httpKey, "httpClientCa" to httpClientCa, "httpOrigins" to httpOrigins, "httpHosts" to httpHosts, "httpStoredValues" to httpStoredValues, "rqliteDefaults" to rqliteDefaults, "secureDelete" to secureDelete, "exclusive" to exclusive, "acceptedSecrets" to acceptedSecrets.map { "..." }, "maxDatabaseBytes" to maxDatabaseBytes, "importFile" to importFile, "token" to token?.let { "..." }, "readLeases" to readLeases, "database" to database, "failureTimeout" to failureTimeout, "maxCacheBytes" to maxCacheBytes, "startTimeout" to startTimeout, "offlineWrites" to offlineWrites, "bootstrapExpect" to bootstrapExpect, "avoidLeadership" to avoidLeadership, "deviceLabel" to deviceLabel).entries.joinToString(prefix = "Config(", postfix = ")")
 }
 
 internal fun Config.toNative() = io.quorumlite.ffi.Config(
@@ -410,6 +416,7 @@ internal fun Config.toNative() = io.quorumlite.ffi.Config(
     offlineWrites = offlineWrites,
     bootstrapExpect = bootstrapExpect?.let { count(it, "bootstrapExpect") },
     avoidLeadership = avoidLeadership,
+    deviceLabel = deviceLabel?.let { text(it, "deviceLabel") },
 )
 
 /** Where and how a cluster backs itself up: see `Config.backups` and `docs/guides/backups.md`. */
@@ -989,6 +996,18 @@ public data class TokenInfo(
     val databases: List<String>,
     /** The names and patterns of the databases that it may only read. */
     val readOnly: List<String>,
+    /**
+     * When the device was last connected, in milliseconds since 1970, if ever. The true time
+     * may be up to 6 minutes later.
+     */
+    val lastSeenAtMs: Long?,
+    /**
+     * How many commits of its databases the device lacked then. For a device that needed a new
+     * copy, this is an upper bound, which counts the log entries of all databases.
+     */
+    val lag: Long?,
+    /** The option `deviceLabel` that the device had then. The device chooses this text freely. */
+    val label: String?,
 )
 
 internal fun io.quorumlite.ffi.TokenInfo.toPublic() = TokenInfo(
@@ -998,6 +1017,9 @@ internal fun io.quorumlite.ffi.TokenInfo.toPublic() = TokenInfo(
     expiresAtMs = expiresAtMs?.toLong(),
     databases = databases,
     readOnly = readOnly,
+    lastSeenAtMs = lastSeenAtMs?.toLong(),
+    lag = lag?.toLong(),
+    label = label,
 )
 
 /** A hash of the pages of all databases. It is equal on all nodes at the same log index. */

@@ -53,5 +53,6 @@ final class Generated {
             "start_timeout",
             "offline_writes",
             "bootstrap_expect",
-            "avoid_leadership");
+            "avoid_leadership",
+            "device_label");
 }

@@ -373,4 +373,12 @@ public class ConfigBuilder(dir: String) {
      */
     public fun avoidLeadership(value: Boolean): ConfigBuilder =
         apply { config = config.copy(avoidLeadership = value) }
+
+    /**
+     * A text that the cluster lists with this device's token, such as the version of the
+     * application. It has at most 128 bytes of UTF-8 and no control characters, and needs
+     * `token`.
+     */
+    public fun deviceLabel(value: String): ConfigBuilder =
+        apply { config = config.copy(deviceLabel = value) }
 }
