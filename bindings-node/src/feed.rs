@@ -126,6 +126,7 @@ fn commit(from: Commit, bigint: bool) -> Lazy {
         o.set("last", from.last)?;
         o.set("snapshot", from.snapshot)?;
         o.set("database", &*from.database)?;
+        o.set("writer", from.writer.as_deref())?;
         o.set("changes", changes)?;
         Ok(o)
     })

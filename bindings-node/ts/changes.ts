@@ -44,6 +44,8 @@ export interface Commit<R = Row> {
   changes: Change<R>[];
   /** The database that has changed. */
   database: string;
+  /** The name of the token that has made all of the changes; null for a member and for a snapshot. */
+  writer: string | null;
 }
 
 /**

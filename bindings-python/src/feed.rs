@@ -151,6 +151,6 @@ fn commit_fields(py: Python<'_>, commit: &Commit) -> PyResult<Py<PyAny>> {
         }
     }
     let seconds = commit.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-    let Commit { position, index, last, snapshot, database, .. } = commit;
-    (position, index, seconds, last, snapshot, changes, database).into_py_any(py)
+    let Commit { position, index, last, snapshot, database, writer, .. } = commit;
+    (position, index, seconds, last, snapshot, changes, database, writer).into_py_any(py)
 }

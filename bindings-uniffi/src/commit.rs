@@ -23,14 +23,16 @@ pub struct Commit {
     pub changes: Vec<Change>,
     /// The database that has changed.
     pub database: String,
+    /// The name of the token that has made the changes.
+    pub writer: Option<String>,
 }
 
 impl From<quorumlite::Commit> for Commit {
     fn from(commit: quorumlite::Commit) -> Self {
-        let quorumlite::Commit { position, index, time, last, snapshot, changes, database } =
+        let quorumlite::Commit { position, index, time, last, snapshot, changes, database, writer } =
             commit;
         let changes = changes.into_iter().map(Into::into).collect();
-        Commit { position, index, time, last, snapshot, changes, database }
+        Commit { position, index, time, last, snapshot, changes, database, writer }
     }
 }
 

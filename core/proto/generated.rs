@@ -463,6 +463,8 @@ pub struct Commit {
     pub changes: ::prost::alloc::vec::Vec<Change>,
     #[prost(string, tag = "7")]
     pub database: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "8")]
+    pub writer: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Change {

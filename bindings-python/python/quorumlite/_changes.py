@@ -58,17 +58,19 @@ class Commit(Record):
     """The net changes, in an order in which SQLite can replay them."""
     database: str
     """The database that has changed."""
+    writer: str | None
+    """The name of the token that has made the changes; ``None`` for a member or a snapshot."""
 
 
 def make_commit(fields: tuple[Any, ...]) -> Commit:
     """Convert the result of ``NativeFeed.take``."""
-    position, index, seconds, last, snapshot, rows, database = fields
+    position, index, seconds, last, snapshot, rows, database, writer = fields
     changes = [
         Change(op, table, _by_name(columns, before), _by_name(columns, after), *rest)
         for columns, op, table, before, after, *rest in rows
     ]
     time = datetime.fromtimestamp(seconds, UTC)
-    return Commit(position, index, time, last, snapshot, changes, database)
+    return Commit(position, index, time, last, snapshot, changes, database, writer)
 
 
 def _by_name(columns: tuple[str, ...], values: tuple[Any, ...] | None) -> dict[str, Any] | None:

@@ -17,6 +17,8 @@ public struct Commit: Sendable, Hashable {
     public let changes: [Change]
     /// The database that has changed.
     public let database: String
+    /// The name of the token that has made all of the changes; nil for a member and for a snapshot.
+    public let writer: String?
 }
 
 /// A change to one row, to the schema, or to a whole table. Rows omit virtual generated columns.
@@ -62,6 +64,7 @@ extension Commit {
         snapshot = native.snapshot
         changes = native.changes.map { Change($0) }
         database = native.database
+        writer = native.writer
     }
 }
 

@@ -69,6 +69,9 @@ pub struct Commit {
     pub changes: Vec<Change>,
     /// The database that has changed.
     pub database: String,
+    /// The name of the token that has made all of the changes. `None` for a member, for a snapshot,
+    /// and for a commit from before all members had version 0.5.
+    pub writer: Option<String>,
 }
 
 /// A change to one row, to the schema, or to a whole table.

@@ -422,6 +422,9 @@ pub struct RecordPart {
     /// Set only in a shared feed.
     #[prost(string, tag = "9")]
     pub database: ::prost::alloc::string::String,
+    /// The name of the token that has made the commit. This needs `FEED_WRITER_FEATURE_VERSION`.
+    #[prost(string, optional, tag = "10")]
+    pub writer: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// An applied entry, which can be replayed without the entries after it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

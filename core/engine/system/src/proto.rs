@@ -25,6 +25,11 @@ impl Receipt {
             || self.fence.is_some()
     }
 
+    /// The name of the token that has made the request, or `None` for a member.
+    pub fn writer(&self) -> Option<&str> {
+        self.device.as_ref().map(|device| device.name.as_str())
+    }
+
     /// Appends it to an encoded [`Receipts`].
     pub fn append_to(&self, receipts: &mut Vec<u8>) {
         prost::encoding::message::encode(1, self, receipts);

@@ -108,6 +108,7 @@ fn encode(commit: &Commit, encoder: Encoder) -> Event {
         "last": commit.last,
         "snapshot": commit.snapshot,
         "database": commit.database,
+        "writer": commit.writer,
     });
     let mut out = Vec::new();
     begin_object(&mut out, &head);

@@ -38,11 +38,19 @@ impl Commits {
             }
         };
         let encode = |commit: changes::Commit| {
-            let changes::Commit { position, index, time, last, snapshot, changes, database } =
-                commit;
+            let changes::Commit {
+                position,
+                index,
+                time,
+                last,
+                snapshot,
+                changes,
+                database,
+                writer,
+            } = commit;
             let time_us = to_micros(time.duration_since(UNIX_EPOCH).unwrap_or_default());
             let changes = changes.into_iter().map(&mut encode_change).collect();
-            Commit { position, index, time_us, last, snapshot, changes, database }
+            Commit { position, index, time_us, last, snapshot, changes, database, writer }
         };
         let commits = commits.into_iter().map(encode).collect();
         Commits { commits, tables }
@@ -55,11 +63,12 @@ impl Commits {
             .map(|table| (table.name.into(), table.columns.into()))
             .collect();
         let decode = |commit: Commit| -> Result<changes::Commit> {
-            let Commit { position, index, time_us, last, snapshot, changes, database } = commit;
+            let Commit { position, index, time_us, last, snapshot, changes, database, writer } =
+                commit;
             let time = UNIX_EPOCH + Duration::from_micros(time_us);
             let changes = changes.into_iter().map(|change| decode_change(change, &tables));
             let changes = changes.collect::<Option<_>>().ok_or_else(unexpected)?;
-            Ok(changes::Commit { position, index, time, last, snapshot, changes, database })
+            Ok(changes::Commit { position, index, time, last, snapshot, changes, database, writer })
         };
         self.commits.into_iter().map(decode).collect()
     }

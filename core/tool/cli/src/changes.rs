@@ -126,6 +126,7 @@ fn write_commit(commit: &Commit, out: &mut dyn Write) -> io::Result<()> {
     let Commit { position, index, snapshot, changes, .. } = commit;
     let time = jiff::Timestamp::try_from(commit.time).map_err(io::Error::other)?;
     let database = json!(commit.database);
+    let writer = json!(commit.writer);
     for (i, change) in changes.iter().enumerate() {
         let last = commit.last && i + 1 == changes.len();
         let op = change.op.as_str();
@@ -138,7 +139,7 @@ fn write_commit(commit: &Commit, out: &mut dyn Write) -> io::Result<()> {
         write!(out, r#"{{"position":{position},"index":{index},"time":"{time}","last":{last},"#)?;
         write!(out, r#""snapshot":{snapshot},"op":"{op}","table":{table},"before":{before},"#)?;
         write!(out, r#""after":{after},"old_rowid":{old},"new_rowid":{new},"sql":{sql},"#)?;
-        writeln!(out, r#""database":{database}}}"#)?;
+        writeln!(out, r#""database":{database},"writer":{writer}}}"#)?;
     }
     Ok(())
 }

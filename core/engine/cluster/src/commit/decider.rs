@@ -140,14 +140,16 @@ impl Decider {
         let wal = wal_growth(&self.replica, &request.database, &request.changes);
         let growth = Growth { file: growth, wal };
         let is_chunk = first.as_ref().is_some_and(|first| first.is_chunk);
-        let Derived { records, entered: _records_entered } =
-            if is_chunk || request.changes.is_empty() {
-                Derived::default()
-            } else {
-                let CommitRequest { database, changes, .. } = &request;
-                let may_exceed = may_exceed_feeds(&request, &receipts, result);
-                self.records.derive(term, database, changes, may_exceed, &self.gates).await?
-            };
+        let Derived { records, entered: _records_entered } = if is_chunk
+            || request.changes.is_empty()
+        {
+            Derived::default()
+        } else {
+            let CommitRequest { database, changes, .. } = &request;
+            let may_exceed = may_exceed_feeds(&request, &receipts, result);
+            let writer = self.writer_for_feeds(database, &receipts)?;
+            self.records.derive(term, database, changes, may_exceed, writer, &self.gates).await?
+        };
 
         let _also_entered = self.gates.enter(other_subjects(&request, &receipts)).await;
         if let Some(refusal) = self.find_refusal(&request, receipts).await? {
@@ -167,6 +169,23 @@ impl Decider {
             return Ok(Decision::Refused(conflict()));
         }
         self.append_commits(request, records, term, growth).await.map(Decision::Appended)
+    }
+
+    /// The token that the feeds of `database` name for the commits with these `receipts`. A commit
+    /// with a token's receipt [has conditions](Receipt::has_conditions), so no other is in its group.
+    ///
+    /// # Errors
+    /// `CONFLICT` if it has several writers, because its batch is older than the feed. The writes
+    /// then run again, in separate commits.
+    fn writer_for_feeds(&self, database: &str, receipts: &[Receipt]) -> Result<Option<String>> {
+        let Some(writer) = receipts.iter().find_map(Receipt::writer) else { return Ok(None) };
+        if !self.replica.consensus.system_database().records_writers(database) {
+            return Ok(None);
+        }
+        if receipts.iter().any(|receipt| receipt.writer() != Some(writer)) {
+            return Err(conflict());
+        }
+        Ok(Some(writer.to_owned()))
     }
 
     /// Whether the commits were built on `base`, which is the last state in the log.

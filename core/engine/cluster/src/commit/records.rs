@@ -67,6 +67,7 @@ struct Recorder<'a> {
     bytes: usize,
     /// The records may take a feed that is not lossy beyond its limit.
     may_exceed: bool,
+    writer: Option<String>,
     /// Why the commit cannot be appended: staging has failed, or a feed refuses it.
     fault: Option<Error>,
 }
@@ -85,7 +86,7 @@ impl RecordDeriver {
     }
 
     /// The records of `changes`, which continue the applied state. If they `may_exceed` the limits,
-    /// no feed refuses them.
+    /// no feed refuses them. `writer` is the token that has made all of them.
     ///
     /// # Errors
     /// `BUSY_FEED_FULL`; `CONFIG_FEED` for a renamed table; a fault of this leader.
@@ -95,6 +96,7 @@ impl RecordDeriver {
         database: &str,
         changes: &[Change],
         may_exceed: bool,
+        writer: Option<String>,
         gates: &Gates,
     ) -> Result<Derived> {
         let feeds = self.replica.consensus.system_database().feeds_of(database);
@@ -122,7 +124,8 @@ impl RecordDeriver {
                 }
             };
             let lossless = feeds.iter().find(|feed| !feed.lossy).map(|feed| feed.name.clone());
-            let mut recorder = Recorder { may_exceed, ..Recorder::new(feeds, false, stage) };
+            let mut recorder =
+                Recorder { may_exceed, writer, ..Recorder::new(feeds, false, stage) };
             let each = |old: &mut dyn Pages, new: &mut dyn Pages, written: &BTreeSet<u32>| {
                 let scanned = map.take().map_or_else(|| TableMap::scan(old), Ok)?;
                 let difference = map.insert(scanned).advance(new, written)?;
@@ -331,7 +334,7 @@ impl<'a> Recorder<'a> {
             Recording { feed, writer: RecordWriter::default(), is_snapshot, parts: Vec::new(), end }
         };
         let feeds = feeds.into_iter().map(recording).collect();
-        Recorder { feeds, stage, bytes: 0, may_exceed: false, fault: None }
+        Recorder { feeds, stage, bytes: 0, may_exceed: false, writer: None, fault: None }
     }
 
     /// Fails if a feed would miss the later changes to a renamed table. A lossy one is lost instead.
@@ -417,7 +420,8 @@ impl<'a> Recorder<'a> {
             }
             let continues = (part as usize + 1) * PART_BYTES < record.len();
             let changes = changes.to_vec();
-            self.bytes += changes.len() + database.len() + RECORD_OVERHEAD;
+            let names = database.len() + self.writer.as_ref().map_or(0, String::len);
+            self.bytes += changes.len() + names + RECORD_OVERHEAD;
             let part = RecordPart {
                 number,
                 part,
@@ -428,6 +432,7 @@ impl<'a> Recorder<'a> {
                 is_last,
                 changes,
                 database: database.to_owned(),
+                writer: self.writer.clone(),
             };
             self.feeds[at].parts.push(part);
         }

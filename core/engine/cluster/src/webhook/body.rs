@@ -43,6 +43,9 @@ fn rqlite(json: &mut Json, origin: Origin<'_>, commits: &[Commit]) -> Result<()>
         if is_shared {
             json.key("database")?.text(&commit.database)?;
         }
+        if let Some(writer) = &commit.writer {
+            json.key("writer")?.text(writer)?;
+        }
         json.key("events")?.open(b'[');
         for change in &commit.changes {
             json.open(b'{');
@@ -116,6 +119,9 @@ fn debezium(json: &mut Json, origin: Origin<'_>, commits: &[Commit]) -> Result<(
             json.key("db")?.text(cluster)?;
             if is_shared {
                 json.key("database")?.text(&commit.database)?;
+            }
+            if let Some(writer) = &commit.writer {
+                json.key("writer")?.text(writer)?;
             }
             json.key("table")?.text(&change.table)?;
             json.key("sequence")?.text(&format!(r#"["{}","{order}"]"#, commit.position))?;

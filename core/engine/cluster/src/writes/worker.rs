@@ -194,6 +194,7 @@ impl<'a> Worker<'a> {
     /// Runs the first of `items`, and removes the others. Returns `None` if the thread is
     /// abandoned.
     fn run_batch(&mut self, items: &mut Vec<Item>) -> Option<Ending> {
+        self.keep_one_writer(items);
         let known = match self.look_up(items) {
             Ok(known) => known,
             Err(error) => return Some(Ending::Fails(error)),
@@ -226,6 +227,17 @@ impl<'a> Worker<'a> {
             Ok(results) => Ending::Done(merge_results(known, results)),
             Err(ending) => ending,
         })
+    }
+
+    /// Ends the batch before the first write of another token or of a member, if feeds name the
+    /// writer of its commit. They derive its changes from its pages, which do not show who made which.
+    fn keep_one_writer(&self, items: &mut Vec<Item>) {
+        let first = items.first().and_then(|item| item.write().receipt.writer());
+        if let Some(other) = items.iter().position(|item| item.write().receipt.writer() != first)
+            && self.replica.consensus.system_database().records_writers(&self.queue.name)
+        {
+            items.truncate(other);
+        }
     }
 
     /// The answers of the writes that must not take effect. Ends the batch before a write whose

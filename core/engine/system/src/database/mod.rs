@@ -13,6 +13,7 @@ use quorumlite_pages::Permissions;
 use quorumlite_pages::proto::Condition;
 use tokio::sync::{Notify, watch};
 
+use crate::feature_versions::FEED_WRITER_FEATURE_VERSION;
 use crate::feeds::store::Feeds;
 use crate::feeds::{FeedState, Record};
 use crate::health::Health;
@@ -257,6 +258,12 @@ impl Database {
     pub fn feeds_of(&self, database: &str) -> Vec<FeedState> {
         let all = self.0.feeds.states.borrow();
         all.iter().filter(|feed| feed.follows(database) && !feed.lost).cloned().collect()
+    }
+
+    /// Whether feeds record who has made each commit of `database`, which must then have one writer.
+    pub fn records_writers(&self, database: &str) -> bool {
+        self.applied().feature_version() >= FEED_WRITER_FEATURE_VERSION
+            && !self.feeds_of(database).is_empty()
     }
 
     /// The unacknowledged records of a feed after the position `after`: as many as fit into

@@ -299,6 +299,7 @@ fn read_record(rows: &Rows, feed: &FeedState, position: u64) -> Result<Option<Re
         snapshot: part.is_snapshot,
         changes: Vec::new(),
         database: if feed.is_shared() { part.database } else { feed.database.clone() },
+        writer: part.writer,
     };
     Ok(Some((commit, changes)))
 }

@@ -12,6 +12,7 @@ import java.time.Instant
  * @property snapshot whether these are the schema and rows that existed when the feed was created.
  * @property changes the net changes, in an order in which they can be replayed.
  * @property database the database that has changed.
+ * @property writer the name of the token that has made all of the changes; null for a member and for a snapshot.
  */
 public data class Commit(
     val position: Long,
@@ -21,6 +22,7 @@ public data class Commit(
     @get:JvmName("isSnapshot") val snapshot: Boolean,
     val changes: List<Change>,
     val database: String,
+    val writer: String? = null,
 )
 
 /**
@@ -65,7 +67,7 @@ public enum class ChangeOp {
 }
 
 internal fun io.quorumlite.ffi.Commit.toPublic(): Commit =
-    Commit(position.toLong(), index.toLong(), time, last, snapshot, changes.map { it.toPublic() }, database)
+    Commit(position.toLong(), index.toLong(), time, last, snapshot, changes.map { it.toPublic() }, database, writer)
 
 private fun io.quorumlite.ffi.Change.toPublic(): Change =
     Change(
