@@ -47,6 +47,8 @@ pub struct Access {
     pub uses_temporary: bool,
     /// The triggers through which it changes the main database.
     pub(crate) triggers: BTreeSet<String>,
+    /// Whether it fires any trigger, or uses a view.
+    pub(crate) has_accessor: bool,
     /// Whether it changes rows or objects in the main database.
     pub(crate) changes_main: bool,
     pub changes_schema: bool,
@@ -106,6 +108,7 @@ impl Access {
             (ffi::SQLITE_ALTER_TABLE, database) => self.altered = Some((database.into(), name())),
             _ => {}
         }
+        self.has_accessor |= action.accessor.is_some();
         self.uses_temporary |= action.is_temporary() && action.accessor.is_none();
         if action.database == "main" && action.changes_rows() {
             self.changes_main = true;

@@ -8,6 +8,7 @@ use quorumlite_vfs::with_recorded;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 use crate::connection::{Connection, Limits, Outcome};
+use crate::guards::failed_steps::FailedStep;
 use crate::sql::has_keyword;
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -98,6 +99,10 @@ impl Step {
     ) -> Result<Outcome> {
         let seen = &self.seen;
         let mut digest = Digest::new(&statement.sql);
+        let failure = match seen.error {
+            Some(_) => FailedStep::expect(connection, &statement.sql, limits)?,
+            None => None,
+        };
         let now = with_recorded(self.timestamp_us, self.seed, || {
             let mut add = |rows| {
                 digest.add(&rows);
@@ -109,6 +114,9 @@ impl Step {
             Err(error)
                 if seen.error == Some(digest_error(&error)) && connection.in_transaction() =>
             {
+                if let Some(failure) = failure {
+                    failure.undo(connection)?;
+                }
                 return Ok(Outcome::default());
             }
             Err(error) if !matches!(error.kind(), ErrorKind::Sql | ErrorKind::Constraint) => {
