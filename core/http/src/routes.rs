@@ -15,6 +15,7 @@ use crate::{backup, cluster, console, databases, sql, streams};
 const GET: Method = Method::GET;
 const POST: Method = Method::POST;
 const PUT: Method = Method::PUT;
+const PATCH: Method = Method::PATCH;
 const DELETE: Method = Method::DELETE;
 
 pub fn table() -> Vec<Route> {
@@ -46,6 +47,7 @@ pub fn table() -> Vec<Route> {
         Route::new(POST, "/api/members/{id}/demote", ALL, cluster::demote),
         Route::new(GET, "/api/tokens", ALL, cluster::list_tokens),
         Route::new(POST, "/api/tokens/{name}", ALL, cluster::issue_token),
+        Route::new(PATCH, "/api/tokens/{name}", ALL, cluster::update_token),
         Route::new(DELETE, "/api/tokens/{name}", ALL, cluster::revoke_token),
         Route::new(GET, "/api/databases", QUERY, databases::list),
         Route::new(PUT, "/api/databases/{name}", ALL, databases::create),

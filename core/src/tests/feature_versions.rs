@@ -10,10 +10,11 @@ use quorumlite_cluster::proto;
 use quorumlite_consensus::{MemberChange, MemberInfo, codec};
 use quorumlite_system::{
     COMMON_FEATURE_VERSION as OLD, FIRST_FEATURE_VERSION as FIRST, LOSSY_FEEDS_FEATURE_VERSION,
+    TOKEN_RIGHTS_FEATURE_VERSION,
 };
 
 use super::{SECRET, TEST_TIMEOUT};
-use crate::{Config, ErrorKind, FeedOptions, Node};
+use crate::{Config, ErrorKind, FeedOptions, Node, Rights};
 
 const NEW: u32 = OLD + 1;
 
@@ -180,5 +181,30 @@ async fn no_feed_is_lossy_until_all_members_can_store_that() {
     let node = Node::open(config).await.unwrap();
     node.create_feed("f", options).await.unwrap();
     assert!(node.feeds().await.unwrap()[0].lossy);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_token_has_read_only_databases_until_all_members_enforce_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let config =
+        Config::new(dir.path()).listen(free_address()).secret(SECRET).timeout(TEST_TIMEOUT);
+    let old = config.clone().pretended_feature_versions(OLD..=TOKEN_RIGHTS_FEATURE_VERSION - 1);
+    let node = Node::open(old.clone()).await.unwrap();
+    let hasty = Node::open(old.timeout(Duration::from_millis(200))).await.unwrap();
+    let all = || Some(vec!["*".to_owned()]);
+    let prices = || Some(vec!["prices".to_owned()]);
+    node.issue_token("till", Rights::Write, None, all()).await.unwrap();
+    let before = node.tokens().await.unwrap();
+    hasty.issue_token_with("till", Rights::Write, None, all(), prices()).await.unwrap_err();
+    hasty.update_token("till", None, None, prices()).await.unwrap_err();
+    assert_eq!(node.tokens().await.unwrap(), before);
+    for node in [hasty, node] {
+        node.close().await.unwrap();
+    }
+
+    let node = Node::open(config).await.unwrap();
+    node.update_token("till", None, None, prices()).await.unwrap();
+    assert_eq!(node.tokens().await.unwrap()[0].read_only, ["prices"]);
     node.close().await.unwrap();
 }

@@ -38,7 +38,7 @@ scenario("creates and drops a database", "admin", async (tab) => {
   await tab.sees("1 database");
 });
 
-scenario("issues and revokes a device token", "admin", async (tab) => {
+scenario("issues, edits and revokes a device token", "admin", async (tab) => {
   await tab.open("devices");
   await tab.button("New token").click();
   await tab.labelled("Device name").fill("till-7");
@@ -47,6 +47,12 @@ scenario("issues and revokes a device token", "admin", async (tab) => {
   await tab.sees("Copy the token now");
   assert.match(await tab.page.getByRole("textbox").inputValue(), /^qlt1_/);
   await tab.confirm("Close");
+  await tab.sees("write", tab.row("till-7"));
+  await tab.button("Edit", tab.row("till-7")).click();
+  await tab.labelled("Read only, one on each line").fill("prices\nteams/*");
+  await tab.review("edit-token");
+  await tab.confirm("Save");
+  await tab.sees("Read only: prices, teams/*", tab.row("till-7"));
   await tab.sees("write", tab.row("till-7"));
   await tab.review("devices");
   await tab.button("Revoke").click();

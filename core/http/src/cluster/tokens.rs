@@ -1,4 +1,4 @@
-//! Listing, issuing and revoking device tokens.
+//! Listing, issuing, updating and revoking device tokens.
 
 use std::time::Duration;
 
@@ -20,6 +20,15 @@ struct TokenBody {
     /// The lifetime in seconds.
     expires: Option<u64>,
     databases: Option<Vec<String>>,
+    read_only: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct UpdateBody {
+    rights: Option<String>,
+    databases: Option<Vec<String>>,
+    read_only: Option<Vec<String>>,
 }
 
 /// `GET /api/tokens`.
@@ -38,12 +47,22 @@ pub async fn issue_token(
     flags: Flags,
     body: Bytes,
 ) -> Result<Response, ApiError> {
-    let TokenBody { rights, expires, databases } = parse(&body)?;
-    let token = state
-        .node
-        .issue_token(&name, rights.parse()?, expires.map(Duration::from_secs), databases)
-        .await?;
+    let TokenBody { rights, expires, databases, read_only } = parse(&body)?;
+    let expires = expires.map(Duration::from_secs);
+    let token =
+        state.node.issue_token_with(&name, rights.parse()?, expires, databases, read_only).await?;
     Ok(respond(&flags, &json!({ "token": token })))
+}
+
+/// `PATCH /api/tokens/{name}`.
+pub async fn update_token(
+    State(state): State<AppState>,
+    PathParameter(name): PathParameter,
+    body: Bytes,
+) -> Result<(), ApiError> {
+    let UpdateBody { rights, databases, read_only } = parse(&body)?;
+    let rights = rights.as_deref().map(str::parse).transpose()?;
+    Ok(state.node.update_token(&name, rights, databases, read_only).await?)
 }
 
 /// `DELETE /api/tokens/{name}`.

@@ -112,7 +112,10 @@ impl BrowserPolicy {
         }
         headers.push((header::ACCESS_CONTROL_EXPOSE_HEADERS, value(EXPOSED_HEADERS)));
         if request.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD) {
-            headers.push((header::ACCESS_CONTROL_ALLOW_METHODS, value("GET, POST, PUT, DELETE")));
+            headers.push((
+                header::ACCESS_CONTROL_ALLOW_METHODS,
+                value("GET, POST, PUT, PATCH, DELETE"),
+            ));
             headers.push((header::ACCESS_CONTROL_MAX_AGE, value("600")));
             let names = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS).cloned();
             headers.extend(names.map(|names| (header::ACCESS_CONTROL_ALLOW_HEADERS, names)));

@@ -37,6 +37,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
     ("all", &["POST /api/webhooks/{name}/resume"]),
     ("all", &["PUT /api/databases/{name}", "DELETE /api/databases/{name}"]),
     ("all", &["GET /api/tokens", "POST /api/tokens/{name}", "DELETE /api/tokens/{name}"]),
+    ("all", &["PATCH /api/tokens/{name}"]),
 ];
 
 fn expected() -> impl Iterator<Item = (&'static str, &'static str)> {

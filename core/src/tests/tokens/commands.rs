@@ -158,3 +158,37 @@ async fn a_member_that_missed_a_revocation_cannot_pass_on_a_write() {
     assert_eq!(rows(&node).await, 1);
     node.close().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_missed_an_update_cannot_pass_on_a_write() {
+    let (_dir, node, token) = start().await;
+    let Token { credential, device_id: id, .. } = token.parse().unwrap();
+    let device = Some(Device { id, key_hash: credential.key_hash().into(), name: credential.name });
+    let relayed =
+        || with_receipt(command(&[INSERT.into()]), |receipt| receipt.device = device.clone());
+    let relay = Caller::with(&node, &Security::Secret(SECRET.into(), Vec::new()));
+    assert_eq!(relay.execute(relayed()).await, "ok");
+    node.update_token("till", None, None, Some(vec!["main".into()])).await.unwrap();
+    assert_eq!(relay.execute(relayed()).await, "FORBIDDEN_RIGHTS");
+    node.update_token("till", None, Some(Vec::new()), Some(Vec::new())).await.unwrap();
+    assert_eq!(relay.execute(relayed()).await, "FORBIDDEN_DATABASE");
+    assert_eq!(rows(&node).await, 1);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_from_an_outbox_keeps_its_outcome_when_its_database_becomes_read_only() {
+    let (_dir, node, token) = start().await;
+    let device = token.parse::<Token>().unwrap().device_id;
+    let write = |sequence| {
+        let position = OutboxPosition { device, sequence, ..Default::default() };
+        with_receipt(command(&[INSERT.into()]), |receipt| receipt.outbox = Some(position))
+    };
+    let caller = Caller::new(&node, &token);
+    assert_eq!(caller.execute(write(1)).await, "ok");
+    node.update_token("till", Some(Rights::Read), None, None).await.unwrap();
+    assert_eq!(caller.execute(write(1)).await, "ok");
+    assert_eq!(caller.execute(write(2)).await, "FORBIDDEN_RIGHTS");
+    assert_eq!(rows(&node).await, 1);
+    node.close().await.unwrap();
+}

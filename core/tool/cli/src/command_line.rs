@@ -211,11 +211,12 @@ Examples:
   quorumlite feeds data/app create audit --table person --snapshot
   quorumlite feeds data/app drop audit")]
     Feeds(crate::feeds::FeedsArgs),
-    /// List the device tokens, or issue or revoke one.
+    /// List the device tokens, or issue, update or revoke one.
     #[command(after_help = "\
 Examples:
   quorumlite tokens data/app
   quorumlite tokens data/app issue till-7 --rights write --expires 2592000
+  quorumlite tokens data/app update till-7 --read-only prices
   quorumlite tokens data/app revoke till-7")]
     Tokens(crate::tokens::TokensArgs),
     /// Show the node's status.

@@ -131,6 +131,7 @@ export interface DeviceToken {
   name: string;
   rights: "read" | "write";
   databases: string[];
+  read_only: string[];
   issued_at_ms: number;
   expires_at_ms: number | null;
   last_seen_at_ms: number | null;

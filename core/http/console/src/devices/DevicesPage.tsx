@@ -7,6 +7,7 @@ import type { PageProps } from "../route";
 import { Badge, Card, Empty, ErrorNotice, Notice, Table } from "../ui/basics";
 import { Select } from "../ui/controls";
 import { ConfirmButton, Dialog } from "../ui/Dialog";
+import { type Access, AccessFields, EditToken } from "./TokenAccess";
 
 const REFRESH_MS = 10_000;
 const path = (name: string) => `/api/tokens/${encodeURIComponent(name)}`;
@@ -15,17 +16,23 @@ export function DevicesPage({ databases }: PageProps) {
   const [issuing, setIssuing] = useState(false);
   // The token is a secret, so it never goes into the URL or the browser's storage.
   const [issued, setIssued] = useState<string>();
-  const [revocations, setRevocations] = useState(0);
+  const [editing, setEditing] = useState<DeviceToken>();
+  const [changes, setChanges] = useState(0);
   const { data, error } = useLoad(
     (signal) => get<{ tokens: DeviceToken[] }>("/api/tokens", signal),
-    [issued, revocations],
+    [issued, changes],
     REFRESH_MS,
   );
   const tokens = data?.tokens ?? [];
 
   async function revoke(name: string) {
     await request("DELETE", path(name));
-    setRevocations((count) => count + 1);
+    setChanges((count) => count + 1);
+  }
+
+  async function update(name: string, body: Partial<Access>) {
+    await request("PATCH", path(name), { body });
+    setChanges((count) => count + 1);
   }
 
   return (
@@ -56,7 +63,12 @@ export function DevicesPage({ databases }: PageProps) {
             ]}
           >
             {tokens.map((token) => (
-              <TokenRow key={token.name} token={token} onRevoke={() => revoke(token.name)} />
+              <TokenRow
+                key={token.name}
+                token={token}
+                onEdit={() => setEditing(token)}
+                onRevoke={() => revoke(token.name)}
+              />
             ))}
           </Table>
         ) : (
@@ -73,6 +85,13 @@ export function DevicesPage({ databases }: PageProps) {
           existing={tokens}
           onIssued={setIssued}
           onClose={() => setIssuing(false)}
+        />
+      )}
+      {editing && (
+        <EditToken
+          token={editing}
+          onSave={(change) => update(editing.name, change)}
+          onClose={() => setEditing(undefined)}
         />
       )}
       {issued && !issuing && (
@@ -93,7 +112,13 @@ export function DevicesPage({ databases }: PageProps) {
   );
 }
 
-function TokenRow({ token, onRevoke }: { token: DeviceToken; onRevoke(): Promise<void> }) {
+interface TokenRowProps {
+  token: DeviceToken;
+  onEdit(): void;
+  onRevoke(): Promise<void>;
+}
+
+function TokenRow({ token, onEdit, onRevoke }: TokenRowProps) {
   const { name, rights, issued_at_ms, expires_at_ms, last_seen_at_ms, lag, label } = token;
   const expired = expires_at_ms !== null && expires_at_ms <= Date.now();
   return (
@@ -103,7 +128,10 @@ function TokenRow({ token, onRevoke }: { token: DeviceToken; onRevoke(): Promise
         <Badge tone={expired ? "warn" : "good"}>{expired ? "Expired" : "Valid"}</Badge>
       </td>
       <td data-label="Rights">{rights}</td>
-      <td data-label="Databases">{token.databases.join(", ")}</td>
+      <td data-label="Databases">
+        {token.databases.join(", ")}
+        {token.read_only.length > 0 && <div>Read only: {token.read_only.join(", ")}</div>}
+      </td>
       <td data-label="Last seen">
         {last_seen_at_ms === null ? "Not yet" : dateTime(last_seen_at_ms)}
       </td>
@@ -114,6 +142,7 @@ function TokenRow({ token, onRevoke }: { token: DeviceToken; onRevoke(): Promise
       <td data-label="Issued">{dateTime(issued_at_ms)}</td>
       <td data-label="Expires">{expires_at_ms === null ? "Never" : dateTime(expires_at_ms)}</td>
       <td class="actions">
+        <button onClick={onEdit}>Edit</button>
         <ConfirmButton verb="Revoke" danger title={`Revoke ${name}?`} onSubmit={onRevoke}>
           The device is disconnected and its pending writes are refused. It keeps the data that it
           already has.
@@ -132,13 +161,15 @@ interface NewTokenProps {
 
 function NewToken({ database, existing, onIssued, onClose }: NewTokenProps) {
   const [name, setName] = useState("");
-  const [rights, setRights] = useState("read");
-  const [list, setList] = useState(database);
+  const [access, setAccess] = useState<Access>({
+    rights: "read",
+    databases: [database],
+    read_only: [],
+  });
   const [days, setDays] = useState(90);
 
   async function issue() {
-    const databases = list.split(",").map((name) => name.trim());
-    const body = { rights, databases, expires: days ? days * 86_400 : undefined };
+    const body = { ...access, expires: days ? days * 86_400 : undefined };
     const response = await request("POST", path(name), { body });
     onIssued((await response.json()).token);
   }
@@ -149,20 +180,14 @@ function NewToken({ database, existing, onIssued, onClose }: NewTokenProps) {
         Device name
         <input required onInput={(event) => setName(event.currentTarget.value)} />
       </label>
-      <label class="labelled">
-        Databases, separated by commas
-        <input required value={list} onInput={(event) => setList(event.currentTarget.value)} />
-      </label>
-      <div class="row">
-        <Select label="Rights" value={rights} options={["read", "write"]} onChange={setRights} />
-        <Select
-          label="Expires"
-          value={days}
-          options={[1, 30, 90, 365, 0]}
-          describe={(days) => (days ? `in ${plural(days, "day")}` : "never")}
-          onChange={(days) => setDays(days)}
-        />
-      </div>
+      <AccessFields access={access} onChange={(edited) => setAccess({ ...access, ...edited })} />
+      <Select
+        label="Expires"
+        value={days}
+        options={[1, 30, 90, 365, 0]}
+        describe={(days) => (days ? `in ${plural(days, "day")}` : "never")}
+        onChange={(days) => setDays(days)}
+      />
       {existing.some((token) => token.name === name) && (
         <Notice tone="warn" title={`This replaces the token of ${name}`}>
           The device stays disconnected until it has the new one.
