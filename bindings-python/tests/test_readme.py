@@ -19,7 +19,7 @@ def unindented(code: str) -> str:
 
 
 def test_kotlin_is_from_the_android_example() -> None:
-    """`make package-check-mobile` compiles and runs that example."""
+    """`make example-test-android` compiles and runs that example."""
     example = README.parent / "examples/android/src/main/kotlin/TodoStore.kt"
     (block,) = programs("kotlin")
     for excerpt in block.split("\n\n"):

@@ -5,6 +5,7 @@ buildscript {
 
 plugins {
     id("com.android.application") version "9.5.3"
+    id("com.google.devtools.ksp") version "2.3.12"
 }
 
 android {
@@ -16,6 +17,7 @@ android {
         ndk { abiFilters += listOf("arm64-v8a", "x86_64") }
         testInstrumentationRunner = "androidx.test.runner.AndroidJUnitRunner"
     }
+    sourceSets.getByName("androidTest").resources.directories += "../python/todo_migrations"
     compileOptions {
         sourceCompatibility = JavaVersion.VERSION_17
         targetCompatibility = JavaVersion.VERSION_17
@@ -30,5 +32,8 @@ android {
 
 dependencies {
     implementation("io.quorumlite:quorumlite-android:0.4.0")
+    implementation("io.quorumlite:quorumlite-room:0.4.0") { exclude(module = "quorumlite") }
+    implementation("androidx.room3:room3-runtime:3.0.3")
+    ksp("androidx.room3:room3-compiler:3.0.3")
     androidTestImplementation("androidx.test:runner:1.7.0")
 }

@@ -1,9 +1,11 @@
 """Builds the AAR with the NDK, as a Maven repository in target/android (make android-package).
 
 The AAR holds the classes of the jar instead of depending on it, because the jar would bring the
-native libraries of all desktop platforms into the application.
+native libraries of all desktop platforms into the application. The repository also has the driver for
+Room, which the example needs.
 """
 
+import functools
 import hashlib
 import os
 import re
@@ -20,6 +22,7 @@ from targets import Target
 
 ANDROID = ROOT / "bindings-uniffi/android"
 KOTLIN = ROOT / "bindings-uniffi/kotlin"
+ROOM = ROOT / "bindings-uniffi/room"
 JAR = KOTLIN / f"target/quorumlite-{project.version()}.jar"
 JAVA = ["java", "--enable-native-access=ALL-UNNAMED", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 
@@ -47,7 +50,7 @@ def elements(parts):
     return "".join(f"<{tag}>{part}</{tag}>" for tag, part in zip(tags, parts, strict=False))
 
 
-def pom(dependencies, extra="", excluded=()):
+def pom(dependencies, extra="", excluded=(), name="quorumlite-android"):
     """Each dependency is `group:artifact:version[:type[:classifier]]`.
 
     None of them brings the artifacts in `excluded` with it.
@@ -61,7 +64,7 @@ def pom(dependencies, extra="", excluded=()):
     return f"""<project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.quorumlite</groupId>
-  <artifactId>quorumlite-android</artifactId>
+  <artifactId>{name}</artifactId>
   <version>{project.version()}</version>
   {extra}
   <dependencies>
@@ -108,7 +111,7 @@ def compile_kotlin(name, sources, libraries, plugins=()):
     version = jar_setting("kotlin.version")
     compiler = resolve(f"org.jetbrains.kotlin:kotlin-compiler-embeddable:{version}")
     options = ["-no-stdlib", "-no-reflect", f"-Xjdk-release={release}", "-module-name", name]
-    options += ["-cp", class_path([*libraries, *resolve(FRAMEWORK)]), "-d", out]
+    options += ["-cp", class_path(libraries), "-d", out]
     for plugin in plugins:
         [jar, *_] = resolve(f"org.jetbrains.kotlin:{plugin}:{version}")
         options.append(f"-Xplugin={jar}")
@@ -117,9 +120,25 @@ def compile_kotlin(name, sources, libraries, plugins=()):
     return out
 
 
+@functools.cache
+def room_driver() -> Path:
+    """Compiles the driver, and returns its jar."""
+    sqlite = re.search(r"sqlite-jvm</artifactId>\s*<version>(.+?)<", (ROOM / "pom.xml").read_text())
+    needed = [
+        f"io.quorumlite:quorumlite:{project.version()}",
+        f"androidx.sqlite:sqlite-jvm:{sqlite[1]}",
+    ]
+    return compile_kotlin("quorumlite-room", [ROOM / "src/main"], resolve(*needed))
+
+
+def add_room_driver(repository: Path) -> None:
+    jar = write_zip(artifact(repository, "quorumlite-room", ".jar"), read_zip(room_driver()))
+    jar.with_suffix(".pom").write_text(pom([], name="quorumlite-room"))
+
+
 def assemble(libraries, repository):
     """Writes the AAR and its pom, and returns the AAR. `libraries` maps ABIs to native code."""
-    needed = [JAR, *resolve(*DEPENDENCIES)]
+    needed = [JAR, *resolve(*DEPENDENCIES), *resolve(FRAMEWORK)]
     hooks = compile_kotlin("quorumlite-android", [ANDROID / "src/main"], needed)
     classes = {
         name: content
@@ -157,7 +176,8 @@ def add_to_release(built, repository):
 
     Maven Central also requires sources and documentation. They are the jar's, as are most classes.
     """
-    shutil.copytree(built, repository, dirs_exist_ok=True)
+    aar = "io/quorumlite/quorumlite-android"
+    shutil.copytree(built / aar, repository / aar, dirs_exist_ok=True)
     sources = read_zip(artifact(repository, "quorumlite", "-sources.jar"))
     own = ANDROID / "src/main/kotlin"
     sources |= {path.relative_to(own).as_posix(): path.read_bytes() for path in own.rglob("*.kt")}
@@ -171,6 +191,7 @@ def main():
         abi: mobile_toolchain.build(triple, "mobile", mobile_toolchain.ndk)
         for abi, triple in ANDROID_ABIS.items()
     }
+    add_room_driver(TARGET / "android")
     say(f"made {assemble(libraries, TARGET / 'android')}")
 
 

@@ -7,9 +7,11 @@ import shutil
 import zlib
 from pathlib import Path
 
+import android_example as example
 import mobile_toolchain
 import project
 import toolchain
+from android_example import JUNIT, ROOM_ANDROID, ROOM_JVM
 from android_package import (
     ANDROID,
     DEPENDENCIES,
@@ -23,6 +25,7 @@ from android_package import (
     jars,
     read_zip,
     resolve,
+    room_driver,
 )
 from mobile_toolchain import (
     ANDROID_ABIS,
@@ -41,14 +44,12 @@ from targets import TARGETS
 TARGET_DOWNLOAD_BYTES = 5_000_000
 MAX_DOWNLOAD_BYTES = 6_800_000
 HOST_LIBRARY = TARGET / f"debug/{LIBRARY}.so"
-EXAMPLE = ROOT / "examples/android/src"
 SWIFT = ROOT / "bindings-uniffi/swift"
 
 R8 = "com.android.tools:r8:9.6.3"
 AAPT2 = "com.android.tools.build:aapt2:9.5.3-16666295:jar:linux"
 SNIFFER = "org.codehaus.mojo:animal-sniffer:1.29.1"
 SIGNATURE = "net.sf.androidscents.signature:android-api-level-26:8.0.0_r2:signature"
-JUNIT = "junit:junit:4.13.2"
 SERIALIZATION = (
     f"org.jetbrains.kotlinx:kotlinx-serialization-core-jvm:{jar_setting('serialization.version')}"
 )
@@ -178,16 +179,19 @@ def junit(libraries, tests, *options):
     # JNA's native code for Linux is in its jar.
     jna = resolve(next(each for each in DEPENDENCIES if ":jna:" in each).removesuffix(":aar"))
     dispatch = extract(jna[0], "com/sun/jna/linux-x86-64/libjnidispatch.so")
-    options += (f"-Djna.boot.library.path={dispatch.parent}", "-cp", class_path(libraries))
+    options += (f"-Djna.boot.library.path={dispatch.parent}", "-cp")
+    options += (class_path([*libraries, example.RESOURCES]),)
     options += (f"-Dquorumlite.library={HOST_LIBRARY}",)
     run(*JAVA, *options, "org.junit.runner.JUnitCore", *tests)
 
 
 def check_behaviour(aar):
     """Runs the AAR's classes with the native library for Linux."""
-    libraries = [aar, *resolve(*DEPENDENCIES, SERIALIZATION, ROBOLECTRIC, JUNIT)]
+    generated, ours = example.generate(), [aar, room_driver()]
     plugins = ["kotlin-serialization-compiler-plugin-embeddable"]
-    tests = compile_kotlin("tests", [EXAMPLE, ANDROID / "src/test"], libraries, plugins)
+    libraries = [*ours, *resolve(*DEPENDENCIES, SERIALIZATION, ROOM_ANDROID, ROBOLECTRIC, JUNIT)]
+    sources = [example.SOURCES, generated, ANDROID / "src/test"]
+    tests = compile_kotlin("tests", sources, [*libraries, *resolve(FRAMEWORK)], plugins)
 
     say("the hooks and the example's screens, under Robolectric")
     junit(
@@ -199,10 +203,14 @@ def check_behaviour(aar):
     )
 
     say("the example's data layer and both call paths, after R8")
-    names = ["io.quorumlite.todo.TodoStoreTest", "io.quorumlite.android.ShrinkingTest"]
-    keep = f"-keep class {', '.join(names)} {{ *; }}"
-    inputs = [tests, aar, *resolve(*DEPENDENCIES, SERIALIZATION)]
-    shrunk = shrink("shrunk.jar", inputs, keep, "--classfile")
+    # Room's variant for Android cannot run without Robolectric, and its builder is inlined.
+    libraries = [*ours, *resolve(*DEPENDENCIES, SERIALIZATION, ROOM_JVM)]
+    sources = [*example.DATA_LAYER, generated, *ANDROID.rglob("ShrinkingTest.kt")]
+    tests = compile_kotlin("shrinking", sources, [*libraries, *resolve(JUNIT)], plugins)
+    names = [example.TEST, "io.quorumlite.android.ShrinkingTest"]
+    keep = f"-keep class {', '.join(names)} {{ *; }}\n"
+    keep += read_zip(resolve(ROOM_ANDROID)[0])["proguard.txt"].decode()
+    shrunk = shrink("shrunk.jar", [tests, *libraries], keep, "--classfile")
     junit([shrunk, *resolve(JUNIT)], names)
 
 

@@ -28,7 +28,7 @@ PLACES = {
     "bindings-uniffi/*/pom.xml": IN_MAVEN,
     "examples/kotlin/pom.xml": IN_MAVEN,
     "docs/guides/existing-applications.md": rf"\nversion +{VERSION}, SQLite",
-    "examples/android/build.gradle.kts": rf"quorumlite-android:{VERSION}",
+    "examples/android/build.gradle.kts": rf"quorumlite-(?:android|room):{VERSION}",
 }
 # In any document: the name of a file of a release, or Gradle's or Maven's coordinates.
 # The change log is left out, because it also describes earlier versions.

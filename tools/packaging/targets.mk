@@ -108,6 +108,9 @@ package-check-release: ## Check that the documents, packages and versions agree
 package-check-mobile: $(PACKAGING)/stamp kotlin-build ## Check the mobile packages (PARTS)
 	$(PACKAGING)/bin/python tools/packaging/mobile_check.py $(if $(PARTS),--parts $(PARTS))
 
+example-test-android: kotlin-build ## Run the Android example's data layer on the JVM
+	$(PYTHON) tools/packaging/android_example.py
+
 # Needs Maven and QEMU. PROGRAM names a quorumlite program for the servers instead of the debug build.
 android-test: $(PACKAGING)/stamp $(if $(PROGRAM),,rust-build) ## Run the Android library on Android's C library, under QEMU
 	PYTHONPATH=tools/packaging:tests/conformance $(PACKAGING)/bin/python tests/android/run.py \

@@ -1,28 +1,30 @@
 package io.quorumlite.todo
 
-import io.quorumlite.Config
-import io.quorumlite.Quorumlite
+import io.quorumlite.Migration
 import io.quorumlite.Rights
-import java.net.ServerSocket
+import io.quorumlite.testing.TestCluster
 import java.nio.file.Files
 import kotlinx.coroutines.runBlocking
 
-/** A one-node cluster in this process, with two users' databases and a device token for one. */
+/** Three nodes in this process, with two users' databases and a device token for one. */
 class TodoServer : AutoCloseable {
     private val folder = Files.createTempDirectory("todo").toFile()
     val deviceDirectory = "$folder/device"
-    val address = "127.0.0.1:${ServerSocket(0).use { it.localPort }}"
-    var node = start()
+    val cluster = runBlocking { TestCluster.start() }
+    val node get() = cluster.nodes.first()
+    val addresses = runBlocking { cluster.nodes.map { checkNotNull(it.status().address) } }
     val token = runBlocking {
         node.createDatabase("users/bob")
-        node.createDatabase("users/ann").execute("CREATE TABLE todo(id TEXT PRIMARY KEY, text TEXT UNIQUE, done INTEGER DEFAULT 0)")
+        node.createDatabase("users/ann", listOf(migration(1, "todo"), migration(2, "room")))
         node.issueToken("ann.phone", Rights.WRITE, databases = listOf("users/ann"))
     }
 
-    fun start() = runBlocking { Quorumlite.open(Config("$folder/server", listen = address, secret = "a secret for tests")) }
+    /** The files of examples/python/todo_migrations are resources of the test. */
+    private fun migration(version: Long, name: String) =
+        Migration(version, name, checkNotNull(javaClass.getResource("/000${version}_$name.sql")).readText())
 
     override fun close() {
-        node.close()
+        cluster.close()
         folder.deleteRecursively()
     }
 }

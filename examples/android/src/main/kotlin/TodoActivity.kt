@@ -1,6 +1,7 @@
 package io.quorumlite.todo
 
 import android.app.Activity
+import android.app.AlertDialog
 import android.os.Bundle
 import android.view.View
 import android.widget.ArrayAdapter
@@ -10,12 +11,14 @@ import android.widget.LinearLayout
 import android.widget.ListView
 import android.widget.TextView
 import android.widget.Toast
+import androidx.sqlite.SQLiteException
 import io.quorumlite.QuorumliteException
 import kotlinx.coroutines.MainScope
 import kotlinx.coroutines.cancel
+import kotlinx.coroutines.flow.distinctUntilChanged
 import kotlinx.coroutines.launch
 
-/** Asks for a token once, then shows the list. Tap an item to check it, and hold it to remove it. */
+/** Asks for a token once, then shows the list. Tap an item to check it, and hold it to edit or remove it. */
 class TodoActivity : Activity() {
     private val scope = MainScope()
     private val app get() = application as TodoApplication
@@ -40,40 +43,65 @@ class TodoActivity : Activity() {
     }
 
     private fun showList(store: TodoStore) {
-        val status = TextView(this).apply { setOnClickListener { attempt { store.dismissRejected() } } }
+        val status = TextView(this)
+        val choice = column()
         val input = field("New item")
         val add = button("Add") {
             val text = "${input.text.trim()}"
             input.text.clear()
-            if (text.isNotEmpty()) attempt { store.add(text) }
+            if (text.isNotEmpty()) attempt { store.todos.insert(Todo(text)) }
         }
         val labels = ArrayAdapter<String>(this, android.R.layout.simple_list_item_1)
         val list = ListView(this).apply { adapter = labels }
-        show(status, input, add, list)
+        show(status, choice, input, add, list)
 
         attempt {
-            store.todos.collect { todos ->
+            store.todos.all().collect { todos ->
                 labels.clear()
-                labels.addAll(todos.map { "${if (it.done) "☑" else "☐"} ${it.text}" })
-                list.setOnItemClickListener { _, _, i, _ -> attempt { store.setDone(todos[i].id, !todos[i].done) } }
+                labels.addAll(todos.map(::label))
+                list.setOnItemClickListener { _, _, i, _ ->
+                    attempt { store.todos.update(todos[i].copy(done = !todos[i].done)) }
+                }
                 list.setOnItemLongClickListener { _, _, i, _ ->
-                    attempt { store.remove(todos[i].id) }
+                    edit(store, todos[i])
                     true
                 }
             }
         }
         attempt {
-            store.syncState.collect { state ->
+            store.syncState.distinctUntilChanged().collect { state ->
                 status.text = "${if (state.connected) "Online" else "Offline"}, ${state.pending} pending"
-                state.rejected.forEach { status.append("\nRejected: $it (tap to dismiss)") }
+                choice.removeAllViews()
+                state.conflicts.firstOrNull()?.let { choice.addView(conflictView(store, it)) }
             }
         }
     }
 
+    private fun conflictView(store: TodoStore, conflict: Conflict): View {
+        val values = TextView(this)
+        values.text = "Your change was not saved.\n" +
+            "You saw: ${label(conflict.seen)}\nYou wanted: ${label(conflict.wanted)}\nIt is now: ${label(conflict.found)}"
+        val mine = button("Keep mine") { attempt { store.keepMine(conflict) } }
+        val theirs = button("Keep theirs") { attempt { store.keepTheirs(conflict) } }
+        return column(values, mine, theirs)
+    }
+
+    private fun edit(store: TodoStore, todo: Todo) {
+        val input = field("Item").apply { setText(todo.text) }
+        AlertDialog.Builder(this)
+            .setView(input)
+            .setPositiveButton("Save") { _, _ -> attempt { store.rename(todo, "${input.text.trim()}") } }
+            .setNegativeButton("Remove") { _, _ -> attempt { store.todos.delete(todo) } }
+            .show()
+    }
+
+    private fun label(todo: Todo?) = if (todo == null) "no item" else "${if (todo.done) "☑" else "☐"} ${todo.text}"
+
     private fun attempt(onFailure: () -> Unit = {}, work: suspend () -> Unit) = scope.launch {
         try {
             work()
-        } catch (e: QuorumliteException) {
+        } catch (e: Exception) {
+            if (e !is QuorumliteException && e !is SQLiteException) throw e
             Toast.makeText(this@TodoActivity, e.message, Toast.LENGTH_LONG).show()
             onFailure()
         }
@@ -86,11 +114,10 @@ class TodoActivity : Activity() {
         setOnClickListener { action() }
     }
 
-    private fun show(vararg views: View) {
-        val column = LinearLayout(this)
-        column.orientation = LinearLayout.VERTICAL
-        column.fitsSystemWindows = true
-        views.forEach(column::addView)
-        setContentView(column)
+    private fun column(vararg views: View) = LinearLayout(this).apply {
+        orientation = LinearLayout.VERTICAL
+        views.forEach(::addView)
     }
+
+    private fun show(vararg views: View) = setContentView(column(*views).apply { fitsSystemWindows = true })
 }

@@ -46,7 +46,7 @@ class NodeLifecycleTest : LifecycleOwner {
     private val background = CoroutineScope(Dispatchers.IO)
     private val server = TodoServer()
     private val node = runBlocking {
-        Quorumlite.open(Config(server.deviceDirectory, role = Role.LEARNER, join = listOf(server.address), token = server.token))
+        Quorumlite.open(Config(server.deviceDirectory, role = Role.LEARNER, join = server.addresses, token = server.token))
     }
 
     private fun follow(state: State): NodeLifecycle {
@@ -64,8 +64,8 @@ class NodeLifecycleTest : LifecycleOwner {
     @Test
     fun sendsTheOutboxBeforeSuspendingAndResumesInTheForeground() {
         follow(State.RESUMED)
-        val slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 300000) SELECT max(i) FROM n"
-        runBlocking { node.outbox.add("INSERT INTO todo(text) $slow") }
+        val slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 300000) SELECT 'a', max(i) FROM n"
+        runBlocking { node.outbox.add("INSERT INTO todo(id, text) $slow") }
         lifecycle.currentState = State.CREATED
         eventually { node.status().suspended && !node.status().connected }
         assertEquals(0, runBlocking { node.outbox.pending() }.size)
@@ -75,7 +75,7 @@ class NodeLifecycleTest : LifecycleOwner {
 
     @Test
     fun suspendsEvenIfTheOutboxCannotBeSent() {
-        server.node.close()
+        runBlocking { repeat(3) { server.cluster.stop(it) } }
         runBlocking { node.outbox.add("DELETE FROM todo") }
         follow(State.CREATED)
         eventually { node.status().suspended }
@@ -96,7 +96,7 @@ class NodeLifecycleTest : LifecycleOwner {
     fun backgroundWorkResumesTheNodeTemporarily() {
         val hooks = follow(State.CREATED)
         eventually { node.status().suspended }
-        val work = background.async { hooks.keepResumed { node.execute("INSERT INTO todo(text) VALUES ('milk')") } }
+        val work = background.async { hooks.keepResumed { node.execute("INSERT INTO todo(id, text) VALUES ('a', 'milk')") } }
         eventually { work.isCompleted && node.status().suspended }
         assertEquals(1L, runBlocking { work.await() }.rowsAffected)
     }
