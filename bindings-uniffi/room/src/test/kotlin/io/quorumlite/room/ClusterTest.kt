@@ -168,6 +168,53 @@ class ClusterTest {
     }
 
     @Test
+    fun `Room's writes do on the cluster what they did offline, or are rejected with their rows`() = withLeader { leader ->
+        room(leader).count()
+        leader.execute("CREATE TABLE Note(id TEXT PRIMARY KEY, text TEXT)")
+        val ids = listOf("update", "upsert", "replace", "delete").flatMap { listOf(it, "$it too late") }
+        for (id in ids) leader.execute("INSERT INTO Note VALUES (?, 'old')", id)
+        val token = leader.issueToken("phone", Rights.WRITE)
+        val config = Config("$dir/device", role = Role.LEARNER, join = listOf(address), token = token, offlineWrites = true)
+        val device = start(config).apply { suspend() }
+        val db = room(device)
+
+        // The statements that Room generates. Those without a conflict come first, because a rejection stops later deletes.
+        for (id in ids.sortedBy { "late" in it }) {
+            db.withWriteTransaction {
+                val values = "INTO `Note` (`id`,`text`) VALUES ('$id','phone')"
+                val assignments = "`Note` SET `id` = '$id',`text` = 'phone' WHERE `id` = '$id'"
+                when (id.substringBefore(" ")) {
+                    "update" -> executeSQL("UPDATE OR ABORT $assignments")
+                    "upsert" -> {
+                        assertTrue(runCatching { executeSQL("INSERT $values") }.isFailure)
+                        executeSQL("UPDATE $assignments")
+                    }
+                    "replace" -> executeSQL("INSERT OR REPLACE $values")
+                    else -> executeSQL("DELETE FROM `Note` WHERE `id` = '$id'")
+                }
+                usePrepared("SELECT changes()") { it.step() }
+            }
+        }
+        leader.execute("UPDATE Note SET text = 'office' WHERE id LIKE '% too late'")
+        suspend fun sync(): List<String?> {
+            device.outbox.flush()
+            val texts = leader.query("SELECT id, text FROM Note").associate { it.string(0) to it.string(1) }
+            return ids.map(texts::get)
+        }
+
+        device.resume()
+        assertEquals(listOf("phone", "office", "phone", "office", "phone", "office", null, "office"), sync())
+        val rejected = device.outbox.rejected()
+        assertEquals(List(3) { "OUTBOX_CONFLICT" } + "OUTBOX_DEPENDENCY", rejected.map { it.error?.code })
+        val texts = rejected.map { write -> write.rows.single().run { listOf(seen, wanted, found).map { it?.string("text") } } }
+        assertEquals(List(3) { listOf("old", "phone", "office") } + listOf(listOf("old", null, "office")), texts)
+
+        for (write in rejected) device.outbox.applyAgain(write.id)
+        assertEquals(List(6) { "phone" } + listOf(null, null), sync())
+        assertEquals(0, device.outbox.rejected().size)
+    }
+
+    @Test
     fun `nodes that open at once create and migrate only once`() = withLeader { leader ->
         val nodes = listOf(leader, follower(), follower())
         for (version in 1..2) {
