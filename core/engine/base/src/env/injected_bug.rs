@@ -160,6 +160,14 @@ bugs! {
     ForgetDecidedWrites,
     /// A device takes a copy of a database without asking which of its pending writes that has.
     SkipOutboxPositions,
+    /// An offline write is applied although it changes other rows or values than on its device.
+    SkipRowComparison,
+    /// An offline addition conflicts with any other change of its column.
+    CompareAdditions,
+    /// The leader runs the later writes of a request after it has rejected one.
+    ContinueAfterRejection,
+    /// A device sends the pending writes that depend on a rejected one.
+    KeepDependentWrites,
     /// The leader appends pages without checking the version on which they were computed.
     SkipBaseCheck,
     /// The leader appends a commit without checking its request IDs, keys and tokens.
