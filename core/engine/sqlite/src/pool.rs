@@ -238,7 +238,14 @@ impl Pool {
             let kibibytes = if is_alone { 16_384 } else { 2000 };
             // This also opens the files. The caller's statement meets any other error again.
             match connection.run(&format!("PRAGMA cache_size = -{kibibytes}"), &Limits::none()) {
-                Err(error) if error.code() == ErrorCode::OutOfResources => Err(error),
+                Err(error)
+                    if matches!(
+                        error.code(),
+                        ErrorCode::OutOfResources | ErrorCode::ConfigDatabaseUnknown
+                    ) =>
+                {
+                    Err(error)
+                }
                 _ => Ok(connection),
             }
         };

@@ -33,7 +33,8 @@ pub use crate::api::watch::WrittenTables;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{ErrorCode, Result};
+use quorumlite_sqlite::Scope;
 use quorumlite_vfs::Options;
 
 use crate::{Consistency, Database};
@@ -66,7 +67,8 @@ pub struct File {
 /// else to `QUORUMLITE_TIMEOUT`. On a device with a token, such a connection cannot write.
 ///
 /// # Errors
-/// `Closed`.
+/// `Closed`; `Config` (`CONFIG_DATABASE_UNKNOWN`) for a `main` that the node's token does not cover.
+/// Finding that out may block, as opening the file does.
 pub fn file(
     database: &Database,
     consistency: Option<Consistency>,
@@ -74,6 +76,14 @@ pub fn file(
 ) -> Result<File> {
     database.backend.check_open()?;
     let sql = database.backend.sql();
+    // The driver itself would show only SQLite's code for an I/O error.
+    if sql.has_token
+        && &*sql.database == MAIN
+        && let Err(error) = sql.pool.take(MAIN, Scope::Query, sql.origin)
+        && error.code() == ErrorCode::ConfigDatabaseUnknown
+    {
+        return Err(error);
+    }
     let options = vfs_options(database, consistency, timeout);
     Ok(File {
         path: sql.pool.mount().path(&sql.database),

@@ -85,7 +85,7 @@ impl Node {
     pub(crate) async fn check_exists(&self, name: &str) -> Result<()> {
         self.backend.check_open()?;
         // A known name must work without a leader, as reads at `none` do.
-        if name == MAIN || self.is_stored(name).await? {
+        if name == MAIN && self.can_open_main().await || self.is_stored(name).await? {
             return Ok(());
         }
         // Another node may have created it a moment ago.
@@ -103,6 +103,12 @@ impl Node {
             }
         };
         self.is_stored(name).await?.then_some(()).ok_or_else(unknown)
+    }
+
+    /// `main` needs no commit to exist, unless the node's token does not cover it.
+    async fn can_open_main(&self) -> bool {
+        !self.backend.sql().has_token
+            || self.sibling(MAIN).backend.inspect(|_, _| Ok(())).await.is_ok()
     }
 
     /// Deletes the database `name` on all nodes and devices, with its feeds and idempotency keys.

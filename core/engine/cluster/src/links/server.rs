@@ -184,6 +184,7 @@ impl LinkServer {
         if database != FILES_DATABASE {
             check_name(&database)?;
         }
+        node.replica.check_not_missing_main(&database)?;
         let user = node.replica.store().replicas().add_user(&database);
         self.lock = None;
         self.user = Some(user);

@@ -2,6 +2,7 @@
 
 pub(crate) mod decided_writes;
 mod file_faults;
+mod missing_main;
 mod outage;
 mod own_token;
 pub(crate) mod uplink;

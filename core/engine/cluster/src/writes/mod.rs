@@ -12,7 +12,6 @@ mod limits;
 mod messages;
 mod queue;
 mod refusals;
-mod requirements;
 mod seats;
 mod worker;
 
@@ -33,7 +32,7 @@ use quorumlite_system::{
 };
 
 use self::executor::{Attempt, Executor};
-pub(crate) use self::messages::Identified;
+pub(crate) use self::messages::{Identified, MAX_CHANGES_BYTES};
 pub use self::messages::{
     MAX_COMMAND_BYTES, MAX_GROUP_BYTES, MAX_GROUP_WRITES, MAX_STATEMENTS, check_size,
     group_from_proto, group_to_proto,
@@ -227,6 +226,9 @@ impl Writes {
 
     /// A device that is connected leaves its rights to the member, which may know later ones.
     fn check_can_write(&self, database: &str, is_resent: bool, deadline: Instant) -> Result<()> {
+        if !is_resent {
+            self.replica.check_not_missing_main(database)?;
+        }
         if !is_resent && self.replica.uplink.is_some() && !self.replica.is_connected() {
             self.replica.check_token_writes(database)?;
         }
