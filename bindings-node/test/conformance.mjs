@@ -310,6 +310,14 @@ const TOKEN_ACTIONS = {
   async issue_write({ node, state, name }) {
     state.token = await node.issueToken(name, { rights: "write", expiresMs: 30 * 86_400_000 });
   },
+  async issue_read_only({ node, state, name }) {
+    const options = { rights: "write", databases: [name], readOnly: ["main"] };
+    state.token = await node.issueToken(name, options);
+  },
+  update_rights: ({ node, name }) => node.updateToken(name, { rights: "read" }),
+  update_databases({ node, name }) {
+    return node.updateToken(name, { databases: ["main"], readOnly: [] });
+  },
   revoke: ({ node, name }) => node.revokeToken(name),
   async list({ node, name }) {
     const listed = (await node.tokens()).filter((t) => t.name === name);

@@ -109,6 +109,14 @@ class Handles(ExitStack):
                 self.token = self.node.issue_token(self.device)
             case "issue_write":
                 self.token = self.node.issue_token(self.device, "write", 30 * 86_400)
+            case "issue_read_only":
+                self.token = self.node.issue_token(
+                    self.device, "write", databases=[self.device], read_only=["main"]
+                )
+            case "update_rights":
+                self.node.update_token(self.device, rights="read")
+            case "update_databases":
+                self.node.update_token(self.device, databases=["main"], read_only=[])
             case "revoke":
                 self.node.revoke_token(self.device)
             case "list":

@@ -37,7 +37,16 @@ VERBS = (
     "token",
 )
 FEED_ACTIONS = {"create", "drop", "list", "open", "next", "idle", "ack", "ack_statement"}
-TOKEN_ACTIONS = {"issue_read", "issue_write", "revoke", "list", "write"}
+TOKEN_ACTIONS = {
+    "issue_read",
+    "issue_write",
+    "issue_read_only",
+    "update_rights",
+    "update_databases",
+    "revoke",
+    "list",
+    "write",
+}
 DATABASE_ACTIONS = {"create", "migrate", "list", "has", "drop"}
 RUNNERS = {"sqlite3", "python", "rust", "node", "kotlin", "swift"}
 

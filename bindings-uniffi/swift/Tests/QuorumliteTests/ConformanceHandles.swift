@@ -46,6 +46,13 @@ final class Handles {
             issued = try await node.issueToken(step.device)
         case "issue_write":
             issued = try await node.issueToken(step.device, rights: .write, expires: 30 * 86_400)
+        case "issue_read_only":
+            issued = try await node.issueToken(
+                step.device, rights: .write, databases: [step.device], readOnly: ["main"])
+        case "update_rights":
+            try await node.updateToken(step.device, rights: .read)
+        case "update_databases":
+            try await node.updateToken(step.device, databases: ["main"], readOnly: [])
         case "revoke":
             try await node.revokeToken(step.device)
         case "list":

@@ -99,6 +99,9 @@ enum RawMigration {
 pub enum TokenAction {
     IssueRead,
     IssueWrite,
+    IssueReadOnly,
+    UpdateRights,
+    UpdateDatabases,
     Revoke,
     List,
     Write,

@@ -96,6 +96,17 @@ impl Subscriptions {
                 let lifetime = Some(Duration::from_secs(30 * 86_400));
                 self.token = node.issue_token(name, Rights::Write, lifetime, None).await?;
             }
+            TokenAction::IssueReadOnly => {
+                let (own, main) = (Some(vec![name.to_owned()]), Some(vec!["main".to_owned()]));
+                self.token = node.issue_token_with(name, Rights::Write, None, own, main).await?;
+            }
+            TokenAction::UpdateRights => {
+                node.update_token(name, Some(Rights::Read), None, None).await?
+            }
+            TokenAction::UpdateDatabases => {
+                let main = Some(vec!["main".to_owned()]);
+                node.update_token(name, None, main, Some(Vec::new())).await?;
+            }
             TokenAction::Revoke => node.revoke_token(name).await?,
             TokenAction::List => {
                 for info in node.tokens().await?.into_iter().filter(|info| info.name == name) {

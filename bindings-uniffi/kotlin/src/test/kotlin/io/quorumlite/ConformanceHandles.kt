@@ -43,6 +43,9 @@ internal class Handles(private val node: Node) : AutoCloseable {
         when (val action = step.calls.single().sql) {
             "issue_read" -> issued = node.issueToken(name)
             "issue_write" -> issued = node.issueToken(name, Rights.WRITE, 30.days)
+            "issue_read_only" -> issued = node.issueToken(name, Rights.WRITE, databases = listOf(name), readOnly = listOf("main"))
+            "update_rights" -> node.updateToken(name, Rights.READ)
+            "update_databases" -> node.updateToken(name, databases = listOf("main"), readOnly = emptyList())
             "revoke" -> node.revokeToken(name)
             "list" ->
                 node.tokens().filter { it.name == name }.forEach {
