@@ -93,6 +93,7 @@ impl Outbox {
         if !steps.is_empty() && steps.len() != statements.len() {
             return Err(codec::malformed("a transaction"));
         }
+        self.replica.check_not_missing_main(database)?;
         self.replica.check_token_writes(database)?;
         let bytes = statements.iter().map(Statement::size).chain(steps.iter().map(Step::size));
         check_size(bytes.sum(), statements.len())?;
