@@ -217,11 +217,26 @@ impl Databases {
     /// `name` that have changed after the position `after` and up to that one. Their names
     /// are in ASCII lower case, and may be too many. `None` means that anything may have changed.
     /// Without `after`, that is the answer. If it should `wait`, this returns only once something
-    /// has changed, even if the node stops meanwhile.
+    /// has changed, even if the node stops meanwhile. A device then also lets its outbox send first.
     ///
     /// # Errors
     /// `Closed`; `Unavailable` or `Corruption` while the database cannot be read on this node.
     pub async fn written_tables(
+        &self,
+        name: &str,
+        after: Option<WritePosition>,
+        wait: bool,
+    ) -> Result<(WritePosition, Option<BTreeSet<String>>)> {
+        let found = self.find_written(name, after, wait).await?;
+        if let Some(after) = after.filter(|_| wait)
+            && self.pending_writes.wait_for_backlog(name, after.outbox_version).await?
+        {
+            return self.find_written(name, Some(after), false).await;
+        }
+        Ok(found)
+    }
+
+    async fn find_written(
         &self,
         name: &str,
         after: Option<WritePosition>,

@@ -21,6 +21,8 @@ struct Tables {
     pending: BTreeSet<String>,
     /// The version of the last change to each.
     changed: BTreeMap<String, u64>,
+    /// The version at which the last write was added.
+    added: u64,
 }
 
 impl Changes {
@@ -38,6 +40,7 @@ impl Changes {
     pub(super) fn add(&mut self, database: &str, tables: &[String], version: u64) {
         self.version = version;
         let known = self.databases.entry(database.to_owned()).or_default();
+        known.added = version;
         for table in tables.iter().map(String::as_str).chain(tables.is_empty().then_some(ANY)) {
             known.pending.insert(table.to_owned());
             known.changed.insert(table.to_owned(), version);
@@ -62,6 +65,13 @@ impl Changes {
         }
         let changed = self.databases.get(database).into_iter().flat_map(|known| &known.changed);
         unless_any(changed.filter(|(_, at)| **at > version).map(|(table, _)| table))
+    }
+
+    /// Whether `database` has pending writes, all of which `version` had too.
+    pub(super) fn has_seen_backlog(&self, database: &str, version: u64) -> bool {
+        let is_seen = |known: &Tables| !known.pending.is_empty() && known.added <= version;
+        (self.first_version..=self.version).contains(&version)
+            && self.databases.get(database).is_some_and(is_seen)
     }
 
     /// The tables of `database` in which any commit may change what the pending writes do.

@@ -13,6 +13,7 @@
 //!   their latest version, and no write is removed meanwhile.
 //! - Readers can get the new overlay before the shared memory tells them to ask for it.
 
+mod backlog;
 mod changes;
 mod check;
 mod dependencies;
