@@ -9,7 +9,7 @@ from harness import HANG, RunPython, check, find_free_port, until
 
 __all__ = ["HANG", "RunPython", "check", "find_free_port", "until"]
 
-pytest_plugins = ["shared_fixtures"]
+pytest_plugins = ["shared_fixtures", "offline_work"]
 
 
 @pytest.fixture

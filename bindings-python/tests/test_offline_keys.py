@@ -89,6 +89,8 @@ def test_a_write_that_names_a_hidden_rowid_is_refused(phone: quorumlite.Node) ->
     writes = [
         "UPDATE plain SET v = 1 WHERE rowid = 1",
         'DELETE FROM note WHERE "_rowid_" = 1',
+        "INSERT INTO plain(rowid, v) VALUES (7, 1)",
+        "UPDATE note SET oid = 7",
         "DELETE FROM search WHERE rowid = 1",
         "INSERT INTO plain SELECT number FROM numbered",
     ]

@@ -15,6 +15,7 @@ SCHEMA = """
     CREATE TABLE note(id TEXT PRIMARY KEY DEFAULT (uuid7()), text TEXT UNIQUE, done DEFAULT 0);
     CREATE TABLE tag(note TEXT, name TEXT, PRIMARY KEY(note, name)) WITHOUT ROWID;
     CREATE TABLE line(item INTEGER, text TEXT);
+    CREATE TABLE child(item INTEGER REFERENCES t, text TEXT);
 """
 ADD_NOTE = "INSERT INTO note(text) VALUES (?)"
 # The cluster may compute another key than the device.
@@ -150,7 +151,7 @@ def test_a_local_mistake_stores_nothing(phone: quorumlite.Node, sql: str) -> Non
 
 def test_the_time_and_random_values_stay_the_same(phone: quorumlite.Node, fleet: Fleet) -> None:
     values = "INSERT INTO note(text, done) VALUES (random(), datetime('now', 'subsec'))"
-    phone.outbox.add_batch(["UPDATE t SET v = random()", values])
+    phone.outbox.add_batch(["DELETE FROM t WHERE id = random()", values])
     with phone.transaction() as transaction:
         transaction.execute(values)
     before = table(phone, "note")
@@ -210,18 +211,17 @@ def test_a_write_whose_answer_was_lost_is_not_doubled(fleet: Fleet, arrives_as: 
 
 def test_a_write_that_fails_in_the_replay_is_hidden_but_sent(fleet: Fleet) -> None:
     fleet.server.execute_script(SCHEMA)
-    with fleet.device(token=fleet.server.issue_token("phone", rights="write")) as device:
-        device.suspend()
-        device.outbox.add("INSERT OR ROLLBACK INTO note(id, text) VALUES ('own', 'milk')")
-        device.outbox.add("INSERT INTO note(id, text) VALUES ('second', 'tea')")
-        fleet.server.execute("INSERT INTO note(id, text) VALUES ('other', 'milk')")
-        # With this token, the device receives commits but cannot send.
-        device.set_token(fleet.server.issue_token("phone", rights="read"))
-        device.resume()
-        until(lambda: column(device, "SELECT id FROM note ORDER BY id") == ["other", "second"])
-        fleet.server.execute("DELETE FROM note")
-        until(lambda: column(device, "SELECT id FROM note ORDER BY id") == ["own", "second"])
-        device.set_token(fleet.server.issue_token("phone", rights="write"))
+    writes = [
+        "INSERT OR ROLLBACK INTO note(id, text) VALUES ('own', 'milk')",
+        "INSERT INTO note(id, text) VALUES ('second', 'tea')",
+    ]
+    keys = "SELECT id FROM note ORDER BY id"
+    with fleet.device(offline_writes=True) as device:
+        with stalled_outbox(fleet, device, *writes):
+            fleet.server.execute("INSERT INTO note(id, text) VALUES ('other', 'milk')")
+            until(lambda: column(device, keys) == ["other", "second"])
+            fleet.server.execute("DELETE FROM note")
+            until(lambda: column(device, keys) == ["own", "second"])
         assert (synchronize(device), column(fleet.server, NOTES)) == ({}, ["milk", "tea"])
 
 
@@ -254,36 +254,40 @@ def test_a_hidden_rowid_may_change(phone: quorumlite.Node, fleet: Fleet) -> None
 def test_no_write_reaches_the_row_that_has_taken_its_key(
     phone: quorumlite.Node, fleet: Fleet, is_sent_together: bool
 ) -> None:
-    key = phone.execute(ADD_ITEM, ["same"]).last_insert_rowid
+    insert = phone.execute(ADD_ITEM, ["same"])
+    key = insert.last_insert_rowid
     if not is_sent_together:
         phone.execute("INSERT INTO line VALUES (0, ?)", [bytes(200_000)])
     dependents = [
         phone.execute("UPDATE t SET v = 'changed' WHERE id = ?", [key]),
-        phone.execute("INSERT INTO line VALUES (?, 'child')", [str(key)]),
-        phone.execute("INSERT INTO line SELECT max(id), 'computed' FROM t"),
-        phone.execute("UPDATE line SET text = 'grandchild' WHERE text = 'child'"),
+        phone.execute("INSERT INTO child VALUES (?, 'child')", [str(key)]),
+        phone.execute("INSERT INTO child SELECT max(id), 'computed' FROM t"),
+        phone.execute("UPDATE child SET text = 'grandchild' WHERE text = 'child'"),
         phone.execute("REPLACE INTO t VALUES (?, 'replaced')", [key]),
     ]
     phone.execute("INSERT INTO t VALUES (3, ?)", [key])
     phone.execute(ADD_NOTE, ["independent"])
     fleet.server.execute(ADD_ITEM, ["same"])
-    assert synchronize(phone) == {write.outbox_id: "OUTBOX_DEPENDENCY" for write in dependents}
-    assert table(phone, "t") == [(1, "same"), (2, "same"), (3, key)]
-    assert column(phone, "SELECT count(*) FROM line WHERE item") == [0]
+    assert synchronize(phone) == {
+        insert.outbox_id: "OUTBOX_CONFLICT",
+        **{write.outbox_id: "OUTBOX_DEPENDENCY" for write in dependents},
+    }
+    assert (table(phone, "t"), table(phone, "child")) == ([(1, "same"), (3, key)], [])
     assert column(phone, NOTES) == ["independent"]
 
 
 @contextlib.contextmanager
-def stalled_outbox(fleet: Fleet, phone: quorumlite.Node, write: str) -> Iterator[None]:
-    """Adds `write`, which stays pending while the phone receives commits."""
+def stalled_outbox(fleet: Fleet, phone: quorumlite.Node, *writes: str) -> Iterator[None]:
+    """Adds `writes`, which stay pending while the phone receives commits."""
     other = fleet.server.create_database("other")
     other.execute("CREATE TABLE u(v)")
     blocked = phone.database("other")
     blocked.query("SELECT * FROM u", consistency="linearizable")
     phone.suspend()
     blocked.execute("INSERT INTO u VALUES (1)")
-    phone.execute(write)
-    # The first write waits for this lock, and the second for the first.
+    for write in writes:
+        phone.execute(write)
+    # The first write waits for this lock, and the others for the first.
     with other.transaction() as transaction:
         transaction.execute("INSERT INTO u VALUES (2)")
         phone.resume()
@@ -302,11 +306,11 @@ def test_a_pending_row_is_never_shown_with_another_key(fleet: Fleet, restarts: b
                 phone.close()
                 phone = stack.enter_context(fleet.device(offline_writes=True))
             assert table(phone, "t") == [(1, "theirs")]
-            with pytest.raises(quorumlite.Error) as refused:
-                phone.execute("UPDATE t SET v = 'changed' WHERE id = 1")
-            assert refused.value.code == "OUTBOX_DEPENDENCY"
-        assert synchronize(phone) == {}
-    assert table(fleet.server, "t") == [(1, "theirs"), (2, "mine")]
+            # The user sees the other row, so this does not depend on the hidden insert.
+            phone.execute("UPDATE t SET v = 'changed' WHERE id = 1")
+            assert table(phone, "t") == [(1, "changed")]
+        assert list(synchronize(phone).values()) == ["OUTBOX_CONFLICT"]
+    assert table(fleet.server, "t") == [(1, "changed")]
 
 
 def test_a_write_that_first_inserted_nothing_shows_no_key(fleet: Fleet) -> None:
@@ -335,7 +339,6 @@ def test_a_rejected_insert_takes_only_its_dependents_along(
     phone.execute("INSERT INTO note(id, text) VALUES ('c', 'tea')")
     dependents = [
         phone.execute("DELETE FROM note WHERE text LIKE 'm%'"),
-        phone.execute("INSERT INTO line VALUES (0, 'milk')"),
         phone.execute("DELETE FROM tag WHERE note = ? AND name = ?", ["b", "urgent"]),
     ]
     phone.execute("UPDATE note SET done = 1 WHERE id = 'c'")
@@ -395,6 +398,12 @@ DEPENDENCIES = {
         "INSERT INTO item VALUES ('theirs', 1001, NULL)",
         "UPDATE item SET v = 'edited' WHERE number = 1001",
     ),
+    "reference to a unique column": (
+        "CREATE TABLE item(id PRIMARY KEY, mail UNIQUE);CREATE TABLE part(m REFERENCES item(mail))",
+        "INSERT INTO item VALUES ('mine', 'a@example.org')",
+        "INSERT INTO item VALUES ('theirs', 'a@example.org')",
+        "INSERT INTO part VALUES ('a@example.org')",
+    ),
     "skipped insert": (
         "CREATE TABLE item(id TEXT PRIMARY KEY, mail UNIQUE);" + PART,
         "INSERT OR IGNORE INTO item VALUES ('mine', 'a@example.org')",
@@ -420,11 +429,14 @@ def test_a_generated_key_does_not_move_to_another_row(phone: quorumlite.Node, fl
     phone.execute("INSERT INTO line VALUES (2, 'tyres')")
     assert synchronize(phone) == {}
     phone.suspend()
-    phone.execute("INSERT INTO note(text) SELECT text FROM line ORDER BY item")
+    copy = phone.execute("INSERT INTO note(text) SELECT text FROM line ORDER BY item")
     key = phone.query_value("SELECT id FROM note")
     tick = phone.execute("UPDATE note SET done = 1 WHERE id = ?", [key])
     fleet.server.execute("INSERT INTO line VALUES (1, 'brakes')")
-    assert synchronize(phone) == {tick.outbox_id: "OUTBOX_DEPENDENCY"}
+    assert synchronize(phone) == {
+        copy.outbox_id: "OUTBOX_CONFLICT",
+        tick.outbox_id: "OUTBOX_DEPENDENCY",
+    }
 
 
 def test_counters_and_amounts_are_no_dependencies(fleet: Fleet) -> None:
@@ -441,7 +453,8 @@ def test_counters_and_amounts_are_no_dependencies(fleet: Fleet) -> None:
         first = device.execute("INSERT INTO sale VALUES ('taken', 'till')")
         device.execute("INSERT OR IGNORE INTO shift VALUES ('today')")
         device.execute("INSERT INTO sale VALUES ('today', 'till')")
-        assert device.execute(ADD_ITEM, ["mine"]).last_insert_rowid == 1
+        item = device.execute(ADD_ITEM, ["mine"])
+        assert item.last_insert_rowid == 1
         device.execute("UPDATE shift SET day = day WHERE length(day) + 1")
         fleet.server.execute_batch(
             [
@@ -450,7 +463,10 @@ def test_counters_and_amounts_are_no_dependencies(fleet: Fleet) -> None:
                 (ADD_ITEM, ["theirs"]),
             ]
         )
-        assert synchronize(device) == {first.outbox_id: "SQLITE_CONSTRAINT_PRIMARYKEY"}
+        assert synchronize(device) == {
+            first.outbox_id: "SQLITE_CONSTRAINT_PRIMARYKEY",
+            item.outbox_id: "OUTBOX_CONFLICT",
+        }
 
 
 def test_vacuum_is_refused(phone: quorumlite.Node) -> None:

@@ -23,7 +23,7 @@ async fn outcomes_survive_a_lost_acknowledgement_and_thirty_days_offline() {
         server.execute_with("UPDATE t SET n = n + 100".into(), options).await.unwrap();
     };
     let server = server_after(0).await.unwrap();
-    let schema = ["CREATE TABLE t(n)", "INSERT INTO t VALUES (0)", "CREATE TABLE later(a)"];
+    let schema = ["CREATE TABLE t(n)", "INSERT INTO t VALUES (0)", "CREATE TABLE later(a UNIQUE)"];
     server.execute_batch(schema).await.unwrap();
     write_with_key(&server).await;
 
@@ -34,7 +34,7 @@ async fn outcomes_survive_a_lost_acknowledgement_and_thirty_days_offline() {
     let failing = outbox.add("INSERT INTO later VALUES (1)", ()).await.unwrap();
     outbox.add("UPDATE t SET n = n + 2", ()).await.unwrap();
     device.close().await.unwrap();
-    server.execute("DROP TABLE later", ()).await.unwrap();
+    server.execute("INSERT INTO later VALUES (1)", ()).await.unwrap();
     // Sending changes no file, so this copy is the device after the answer was lost.
     copy_directory(&dir.path().join("sends"), &dir.path().join("unanswered"));
     let device = device_in("sends").await.unwrap();
@@ -46,7 +46,7 @@ async fn outcomes_survive_a_lost_acknowledgement_and_thirty_days_offline() {
     // The key has expired, so this is applied again.
     write_with_key(&server).await;
     // The rejected write would now succeed.
-    server.execute("CREATE TABLE later(a)", ()).await.unwrap();
+    server.execute("DELETE FROM later", ()).await.unwrap();
     let device = device_in("unanswered").await.unwrap();
     device.outbox().add("UPDATE t SET n = n + 4", ()).await.unwrap();
     device.outbox().flush(None).await.unwrap();
@@ -56,7 +56,7 @@ async fn outcomes_survive_a_lost_acknowledgement_and_thirty_days_offline() {
     let rejected = device.outbox().rejected().await.unwrap();
     let [write] = &rejected[..] else { panic!("{rejected:?}") };
     assert_eq!(write.id, failing);
-    assert!(write.error.as_ref().unwrap().message().contains("no such table: later"));
+    assert!(write.error.as_ref().unwrap().message().contains("UNIQUE constraint failed"));
     device.close().await.unwrap();
     server.close().await.unwrap();
 }
