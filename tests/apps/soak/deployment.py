@@ -14,7 +14,7 @@ from device_rig import SERVERS
 from .machines import Machine, request, spawn, start_router, wait_for
 from .receiver import Receiver
 from .replicas import Replica
-from .shop import ACCOUNTS, APPEND_ONLY, DATABASES, FIRST_PAYMENT, first_payment
+from .shop import ACCOUNTS, APPEND_ONLY, DATABASES, FIRST_PAYMENT, LAST_WINS, first_payment
 from .tenants import Tenants
 
 KEPT_BACKUPS = 12
@@ -84,6 +84,7 @@ class Deployment:
             first.migrate("0001", database)
             self.execute(database, accounts, 1, ACCOUNTS)
             self.execute(database, APPEND_ONLY)
+            self.execute(database, LAST_WINS)
         self.insert_old_rows()
         for database in DATABASES:
             self.execute(database, FIRST_PAYMENT, first_payment(database))

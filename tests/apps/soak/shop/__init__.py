@@ -5,14 +5,11 @@ import sqlite3
 import traceback
 
 APPEND_ONLY = "CREATE TABLE quorumlite_append_only AS SELECT 'shop_payment' AS name"
+# Every payment overwrites its account's note.
+LAST_WINS = "CREATE TABLE quorumlite_last_wins AS SELECT 'shop_account.note' AS name"
 ACCOUNTS = 100
 DATABASES = ("main", "east", "west")
-# docs/concepts/devices.md: an outbox may reject a write that contains the key of a pending row. So
-# the key of a database's first payment is above every account and every amount.
-FIRST_PAYMENT = (
-    "INSERT INTO shop_payment(id, reference, account_id, amount)"
-    " SELECT coalesce(max(id), 0) + 10000, ?, 1, 0 FROM shop_payment"
-)
+FIRST_PAYMENT = "INSERT INTO shop_payment(reference, account_id, amount) VALUES (?, 1, 0)"
 
 
 def tenant_names(count):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import quorumlite
 
-from . import ACCOUNTS, APPEND_ONLY, FIRST_PAYMENT, first_payment, tenant_names
+from . import ACCOUNTS, APPEND_ONLY, FIRST_PAYMENT, LAST_WINS, first_payment, tenant_names
 
 SCHEMA = f"""
     CREATE TABLE shop_account(id INTEGER PRIMARY KEY, balance INTEGER NOT NULL, note TEXT NOT NULL);
@@ -19,6 +19,7 @@ SCHEMA = f"""
         amount INTEGER NOT NULL
     );
     {APPEND_ONLY};
+    {LAST_WINS};
     CREATE INDEX shop_payment_reference ON shop_payment(reference);
     WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {ACCOUNTS})
     INSERT INTO shop_account SELECT i, 0, '' FROM n;
