@@ -322,7 +322,7 @@ def test_a_write_beside_many_rows_with_the_same_first_key_column(work: Work) -> 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "select"),
-    [(250_001, "1, i, ''"), (65, "1, i, zeroblob(1 << 20)"), (13, "zeroblob(1 << 20), i, ''")],
+    [(500_001, "1, i, ''"), (65, "1, i, zeroblob(1 << 20)"), (13, "zeroblob(1 << 20), i, ''")],
     ids=["rows", "values", "keys"],
 )
 def test_a_write_that_changes_too_much_stores_nothing(work: Work, count: int, select: str) -> None:
@@ -335,5 +335,5 @@ def test_a_write_that_changes_too_much_stores_nothing(work: Work, count: int, se
 
 @pytest.mark.slow
 def test_a_write_of_the_most_rows_is_applied(work: Work) -> None:
-    work.go_offline(MESSAGES).execute(insert_numbers(250_000, "1, i, ''"))
-    assert (work.synchronize(), work.office.query_value(MESSAGE_COUNT)) == ({}, 250_000)
+    work.go_offline(MESSAGES).execute(insert_numbers(500_000, "1, i, ''"))
+    assert (work.synchronize(), work.office.query_value(MESSAGE_COUNT)) == ({}, 500_000)
