@@ -296,6 +296,7 @@ const FEED_ACTIONS = {
     return chunks.flatMap((chunk) => chunk.changes.map(changeRow));
   },
   idle: ({ state }) => receive(state.feed, false),
+  writer: async ({ state }) => [[(await receive(state.feed, true)).writer]],
   ack: ({ state }) => state.feed.ack(state.position),
   async ack_statement({ node, state }) {
     await node.execute(state.feed.ackStatement(state.position));

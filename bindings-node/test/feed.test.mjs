@@ -26,7 +26,8 @@ test("a commit has JavaScript values, and each row has its table's columns", asy
   ]);
   const { time, changes, ...rest } = await feed.next();
   const [{ position }] = await node.feeds();
-  assert.deepEqual(rest, { position, index, last: true, snapshot: false, database: "main" });
+  const origin = { database: "main", writer: null };
+  assert.deepEqual(rest, { position, index, last: true, snapshot: false, ...origin });
   assert.ok(Math.abs(time.getTime() - Date.now()) < 60_000);
   const of = (table) => changes.find((change) => change.table === table);
   assert.deepEqual(of("t"), {

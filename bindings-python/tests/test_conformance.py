@@ -154,6 +154,10 @@ class Handles(ExitStack):
             case "idle":
                 if commit := self.feed.next(IDLE):
                     return f"received {commit}"
+            case "writer":
+                if (commit := self.feed.next(TIMEOUT)) is None:
+                    return "no commit arrived"
+                rows.append((commit.writer,))
             case "ack":
                 self.feed.ack(self.position)
             case "ack_statement":

@@ -36,7 +36,7 @@ VERBS = (
     "feed",
     "token",
 )
-FEED_ACTIONS = {"create", "drop", "list", "open", "next", "idle", "ack", "ack_statement"}
+FEED_ACTIONS = {"create", "drop", "list", "open", "next", "idle", "writer", "ack", "ack_statement"}
 TOKEN_ACTIONS = {
     "issue_read",
     "issue_write",

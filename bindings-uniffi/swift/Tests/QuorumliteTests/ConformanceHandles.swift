@@ -157,6 +157,10 @@ final class Handles {
         case "idle":
             let commit = try await XCTUnwrap(consumer).next(timeout: 0.05)
             XCTAssertNil(commit)
+        case "writer":
+            let next = try await consumer?.next(timeout: 30)
+            let commit = try XCTUnwrap(next)
+            rows.append([commit.writer.quorumliteValue])
         case "ack":
             try await XCTUnwrap(consumer).ack(position)
         case "ack_statement":

@@ -117,6 +117,7 @@ pub enum FeedAction {
     Open,
     Next,
     Idle,
+    Writer,
     Ack,
     AckStatement,
 }

@@ -72,6 +72,12 @@ impl Subscriptions {
                     return Ok(Some(format!("received {commit:?}")));
                 }
             }
+            FeedAction::Writer => {
+                let Some(commit) = self.consumer().next(Some(TIMEOUT)).await? else {
+                    return Ok(Some("no commit arrived".into()));
+                };
+                rows.push(vec![commit.writer.into()]);
+            }
             FeedAction::Ack => self.consumer().ack(self.position).await?,
             FeedAction::AckStatement => {
                 node.execute(self.consumer().ack_statement(self.position)?.sql, ()).await?;

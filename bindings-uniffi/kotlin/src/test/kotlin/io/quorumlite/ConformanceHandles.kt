@@ -86,6 +86,7 @@ internal class Handles(private val node: Node) : AutoCloseable {
                 } while (!commit.last)
             }
             "idle" -> assertNull(checkNotNull(consumer).next(IDLE))
+            "writer" -> rows.add(listOf(checkNotNull(consumer?.next()).writer))
             "ack" -> checkNotNull(consumer).ack(position)
             "ack_statement" -> node.execute(checkNotNull(consumer).ackStatement(position))
             else -> error("unknown feed action ${step.action}")
