@@ -248,10 +248,11 @@ def test_the_rights_of_a_token_apply(fleet: Fleet) -> None:
     with fleet.device(token=fleet.server.issue_token("phone", rights="read")) as device:
         with pytest.raises(quorumlite.ForbiddenError):
             device.outbox.add(INSERT, [3])
-        until(lambda: device.status().connected)
-        with pytest.raises(quorumlite.TimeoutError):
-            device.outbox.flush(timeout=0.2)
+        device.outbox.flush()
+        [rejected] = device.outbox.rejected()
+        assert rejected.error and rejected.error.code == "FORBIDDEN_RIGHTS"
     with fleet.device(token=fleet.server.issue_token("phone", rights="write")) as device:
+        device.outbox.apply_again(rejected.id)
         device.outbox.flush()
         assert values(device) == [1, 2]
 
