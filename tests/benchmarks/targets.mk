@@ -116,6 +116,9 @@ bench-commits: python-release $(if $(BASELINE),,$(DEFAULT_BASELINE)/stamp) ## Co
 bench-offline-writes: python-release $(if $(BASELINE),,$(DEFAULT_BASELINE)/stamp) ## Measure a device with 1,000 pending writes
 	$(BIN)/python $(BENCHMARKS)/offline_writes.py $(or $(BASELINE),$(DEFAULT_BASELINE)/bin/python) --dir $(TARGET) $(BENCH_FLAGS)
 
+bench-offline-scale: python-release ## Measure sending 10,000 pending writes beside a live query, and offline writes in large tables
+	$(BIN)/python $(BENCHMARKS)/offline_scale.py --dir $(TARGET) $(BENCH_FLAGS)
+
 bench-folders: $(STAMPS)/venv ## Measure commits, uploads, takeovers and memory with `run --files`
 	cargo build $(CARGO_FLAGS) --release -p quorumlite-cli -p quorumlite-extension
 	$(BIN)/python $(BENCHMARKS)/folders.py $(TARGET)/release/quorumlite --dir $(TARGET) $(BENCH_FLAGS)
