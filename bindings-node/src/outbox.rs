@@ -2,7 +2,7 @@
 
 use napi::bindgen_prelude::Object;
 use napi_derive::napi;
-use quorumlite::{OutboxWrite, Params};
+use quorumlite::{OutboxRow, OutboxWrite, Params};
 
 use crate::config::seconds;
 use crate::convert::{Sql, statements};
@@ -35,6 +35,12 @@ pub fn outbox_dismiss(node: &NativeNode, id: f64) -> Call {
 }
 
 #[napi]
+pub fn outbox_apply_again(node: &NativeNode, id: f64) -> Call<f64> {
+    let outbox = node.node.outbox();
+    Call::detached(None, async move { Ok(outbox.apply_again(id as u64).await? as f64) })
+}
+
+#[napi]
 pub fn outbox_flush(node: &NativeNode, timeout: Option<f64>, cancel: Cancel<'_>) -> Call {
     let outbox = node.node.outbox();
     Call::abandoned(cancel, async move { outbox.flush(seconds("timeout", timeout)?).await })
@@ -63,6 +69,23 @@ fn write(write: OutboxWrite, bigint: bool) -> Lazy {
         o.set("database", write.database)?;
         o.set("statements", statements)?;
         o.set("failure", write.error.map(failure))?;
+        o.set("addedAtMs", write.added_at_ms as f64)?;
+        o.set("rejectedAtMs", write.rejected_at_ms.map(|ms| ms as f64))?;
+        o.set("rows", Vec::from_iter(write.rows.into_iter().map(|each| row(each, bigint))))?;
+        Ok(o)
+    })
+}
+
+/// A `NativeOutboxRow` of `ts/native-types.ts`.
+fn row(row: OutboxRow, bigint: bool) -> Lazy {
+    Lazy::new(move |env| {
+        let mut o = Object::new(env)?;
+        o.set("table", row.table)?;
+        o.set("columns", row.columns)?;
+        o.set("key", row.key)?;
+        for (name, all) in [("seen", row.seen), ("wanted", row.wanted), ("found", row.found)] {
+            o.set(name, all.as_deref().map(|all| values(all, bigint)))?;
+        }
         Ok(o)
     })
 }

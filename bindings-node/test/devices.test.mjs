@@ -38,6 +38,38 @@ test("an offline write is visible, is not confirmed, and is sent with a renewed 
   assert.equal(await server.queryValue(COUNT), 1);
 });
 
+test("a rejected write has its times and its rows as objects, and is applied again", async (t) => {
+  const { server, device } = await serverAndDevice(t);
+  await server.execute('CREATE TABLE job(id INTEGER PRIMARY KEY, "__proto__")');
+  await server.execute("INSERT INTO job VALUES (1, 'first')");
+  await device.query("SELECT 1", [], { consistency: "linearizable" });
+  await device.suspend();
+  const { outboxId } = await device.execute(`UPDATE job SET "__proto__" = 'phone'`);
+  const [pending] = await device.outbox.pending();
+  assert.deepEqual([pending.rejectedAtMs, pending.rows], [null, []]);
+  await assert.rejects(device.outbox.applyAgain(outboxId), { code: "CONFIG_INVALID" });
+  await assert.rejects(device.outbox.applyAgain("1"), TypeError);
+
+  await server.execute(`UPDATE job SET "__proto__" = 'office'`);
+  await device.resume();
+  await device.outbox.flush();
+  await device.query("SELECT 1", [], { consistency: "linearizable" });
+  const [write] = await device.outbox.rejected();
+  const [seen, wanted, found] = ["first", "phone", "office"].map((text) => ({
+    id: 1,
+    ["__proto__"]: text,
+  }));
+  assert.deepEqual(write.rows, [{ table: "job", key: ["id"], seen, wanted, found }]);
+  for (const ms of [write.addedAtMs, write.rejectedAtMs]) {
+    assert.ok(Math.abs(Date.now() - ms) < 3_600_000, `${ms} is not in milliseconds since 1970`);
+  }
+
+  assert.ok((await device.outbox.applyAgain(write.id)) > write.id);
+  await device.outbox.flush();
+  assert.deepEqual(await device.outbox.rejected(), []);
+  assert.equal(await server.queryValue('SELECT "__proto__" FROM job'), "phone");
+});
+
 test("signOut discards pending writes only if it is told to", async (t) => {
   const { device, dir } = await serverAndDevice(t);
   await device.suspend();

@@ -17,7 +17,7 @@ export type {
   Migrations,
 } from "./migration.js";
 export { Node, open } from "./node.js";
-export type { Outbox, OutboxWrite } from "./outbox.js";
+export type { Outbox, OutboxRow, OutboxWrite } from "./outbox.js";
 export { Session } from "./session.js";
 export { sql } from "./sql.js";
 export { QueuedWrite } from "./queue.js";

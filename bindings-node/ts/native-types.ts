@@ -9,7 +9,7 @@ import type {
   NativeStream,
 } from "./generated/native.js";
 import type { MigrationReport } from "./migration.js";
-import type { OutboxWrite } from "./outbox.js";
+import type { OutboxRow, OutboxWrite } from "./outbox.js";
 import type { BackupProgress, BackupSummary, Event, MigrationProgress, Value } from "./types.js";
 
 export type Callback<Argument, Result> = (argument: Argument) => Result;
@@ -77,7 +77,18 @@ export interface NativeCommit extends Omit<Commit, "time" | "changes"> {
   changes: NativeChange[];
 }
 
-export type NativeOutboxWrite = Omit<OutboxWrite, "error"> & { failure: Failure | null };
+export interface NativeOutboxRow extends Pick<OutboxRow, "table" | "key"> {
+  columns: string[];
+  seen: Value[] | null;
+  wanted: Value[] | null;
+  found: Value[] | null;
+}
+
+export interface NativeOutboxWrite extends Omit<OutboxWrite, "error" | "rows"> {
+  failure: Failure | null;
+  rows: NativeOutboxRow[];
+}
+
 export type NativeNextEvent = { value?: Event | null };
 export type NativeBackupStep = {
   chunk?: Uint8Array;

@@ -63,7 +63,7 @@ mod _quorumlite {
         migrations::{NativeMigrator, database_creator, databases_migrator, migrator},
         node::{NativeNode, open},
         operation::Operation,
-        outbox::{outbox_add, outbox_dismiss, outbox_flush, outbox_list},
+        outbox::{outbox_add, outbox_apply_again, outbox_dismiss, outbox_flush, outbox_list},
         queue::NativeQueuedWrite,
         rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows},
         session::NativeSession,

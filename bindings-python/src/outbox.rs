@@ -3,7 +3,7 @@
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyTuple};
-use quorumlite::{OutboxWrite, Params, Statement};
+use quorumlite::{OutboxRow, OutboxWrite, Params, Statement, Value};
 
 use crate::convert::{self, Any};
 use crate::errors::to_py;
@@ -27,7 +27,7 @@ pub(crate) fn outbox_add(
 }
 
 /// Returns the fields of each `quorumlite.OutboxWrite`.
-#[cfg_attr(false, returns = "list[tuple[int, str, Any, Any]]")]
+#[cfg_attr(false, returns = "list[tuple[Any, ...]]")]
 #[pyfunction]
 pub(crate) fn outbox_list(
     py: Python<'_>,
@@ -56,6 +56,19 @@ pub(crate) fn outbox_dismiss(
     Operation::start_inline(py, &call, work)
 }
 
+/// Returns the new write's ID.
+#[cfg_attr(false, returns = "int")]
+#[pyfunction]
+pub(crate) fn outbox_apply_again(
+    py: Python<'_>,
+    node: &NativeNode,
+    write_id: u64,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let work = async move { node.outbox().apply_again(write_id).await.map(Success::new) };
+    Operation::start_inline(py, &call, work)
+}
+
 #[pyfunction]
 pub(crate) fn outbox_flush(
     py: Python<'_>,
@@ -81,5 +94,18 @@ fn write_fields(py: Python<'_>, write: OutboxWrite) -> PyResult<Py<PyAny>> {
     };
     let statements = write.statements.into_iter().map(pair).collect::<PyResult<Vec<_>>>()?;
     let error = write.error.map(|error| to_py(py, error).into_value(py));
-    (write.id, write.database, PyTuple::new(py, statements)?, error).into_py_any(py)
+    let statements = PyTuple::new(py, statements)?;
+    let rows = write.rows.iter().map(|row| row_fields(py, row)).collect::<PyResult<Vec<_>>>()?;
+    (write.id, write.database, statements, error, write.added_at_ms, write.rejected_at_ms, rows)
+        .into_py_any(py)
+}
+
+fn row_fields(py: Python<'_>, row: &OutboxRow) -> PyResult<Py<PyAny>> {
+    let by_column = |values: &[Value]| {
+        let values = values.iter().map(|value| value_to_py(py, value));
+        row.columns.iter().zip(values).into_py_dict(py)
+    };
+    let [seen, wanted, found] = [&row.seen, &row.wanted, &row.found]
+        .map(|values| values.as_deref().map(by_column).transpose());
+    (&row.table, PyTuple::new(py, &row.key)?, seen?, wanted?, found?).into_py_any(py)
 }

@@ -60,7 +60,7 @@ pub use lock::{LockAttempt, LockState, NativeLock};
 pub use logging::{LogRecord, LogSink, start_logging};
 pub use migration::{Migration, MigrationFailure, MigrationStep, NativeMigrator};
 pub use node::{NativeNode, open_node};
-pub use outbox::{NativeOutboxWrite, StoredStatement};
+pub use outbox::{NativeOutboxWrite, RejectedRow, StoredStatement};
 pub use pending_sql::{PendingSql, StartedSql, start_sql};
 pub use queue::NativeQueuedWrite;
 pub use rows::Rows;

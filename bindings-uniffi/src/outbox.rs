@@ -18,6 +18,31 @@ pub struct StoredStatement {
     pub names: Option<Vec<String>>,
 }
 
+/// A row that a rejected write changed on the device.
+#[derive(Debug, Clone, PartialEq, uniffi::Record)]
+pub struct RejectedRow {
+    /// The name of its table.
+    pub table: String,
+    /// The names of the values in `seen`, `wanted` and `found`.
+    pub columns: Vec<String>,
+    /// The names of the columns that identify the row.
+    pub key: Vec<String>,
+    /// The row before the write.
+    pub seen: Option<Vec<Value>>,
+    /// The row after the write.
+    pub wanted: Option<Vec<Value>>,
+    /// The confirmed row.
+    pub found: Option<Vec<Value>>,
+}
+
+impl From<quorumlite::OutboxRow> for RejectedRow {
+    fn from(row: quorumlite::OutboxRow) -> Self {
+        let [seen, wanted, found] = [row.seen, row.wanted, row.found]
+            .map(|values| values.map(|values| values.into_iter().map(Into::into).collect()));
+        RejectedRow { table: row.table, columns: row.columns, key: row.key, seen, wanted, found }
+    }
+}
+
 /// A pending or rejected write.
 #[derive(uniffi::Object)]
 pub struct NativeOutboxWrite(quorumlite::OutboxWrite);
@@ -49,6 +74,21 @@ impl NativeOutboxWrite {
         self.0.statements.iter().cloned().map(convert).collect()
     }
 
+    /// When it was added, in milliseconds since 1970.
+    pub fn added_at_ms(&self) -> u64 {
+        self.0.added_at_ms
+    }
+
+    /// When it was rejected, in milliseconds since 1970.
+    pub fn rejected_at_ms(&self) -> Option<u64> {
+        self.0.rejected_at_ms
+    }
+
+    /// The rows that it changed, if it was rejected.
+    pub fn rows(&self) -> Vec<RejectedRow> {
+        self.0.rows.iter().cloned().map(Into::into).collect()
+    }
+
     /// Fails with the reason for its rejection, if there is one.
     pub fn check(&self) -> Result<()> {
         self.0.error.clone().map_or(Ok(()), |error| Err(error.into()))
@@ -76,6 +116,12 @@ impl NativeNode {
     pub async fn outbox_dismiss(&self, id: u64) -> Result<()> {
         let outbox = self.node.outbox();
         detachable(async move { outbox.dismiss(id).await }).await
+    }
+
+    /// Replaces a rejected write with a new pending one, and returns its ID.
+    pub async fn outbox_apply_again(&self, id: u64) -> Result<u64> {
+        let outbox = self.node.outbox();
+        detachable(async move { outbox.apply_again(id).await }).await
     }
 
     /// Waits until the pending writes have an outcome.

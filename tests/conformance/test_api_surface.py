@@ -1,4 +1,4 @@
-"""Every language has every verb of the core's handles.
+"""Every language has every verb of the core's handles, and every field of the outbox's records.
 
 The sources are read as text, so this needs no compiler. Names are compared in snake case.
 """
@@ -135,3 +135,23 @@ def test_no_verb_is_missing(language: str, handle: str) -> None:
 def test_every_exception_is_needed(handle: str) -> None:
     needed = {verb for language in LANGUAGES.values() for verb in missing(language, handle)}
     assert not excepted(handle) - needed
+
+
+# The files that declare the records of the outbox, and a field of one. Its group is the name.
+RECORD_FIELDS = {
+    "python": (f"{PYTHON}/_results.py", r"^    (\w+): "),
+    "node": ("bindings-node/ts/outbox.ts", r"^  readonly (\w+):"),
+    "kotlin": (f"{KOTLIN}/Outbox.kt", r"^    (?:public )?val (\w+):"),
+    "swift": ("bindings-uniffi/swift/Sources/Quorumlite/Outbox.swift", r"^    public let (\w+):"),
+}
+RECORD_HEADER = r"(?:\w+ )*(?:class|interface|struct) TYPE\b"
+
+
+@pytest.mark.parametrize("record", ["OutboxWrite", "OutboxRow"])
+@pytest.mark.parametrize("language", RECORD_FIELDS)
+def test_no_field_of_the_outbox_is_missing(language: str, record: str) -> None:
+    files, field = RECORD_FIELDS[language]
+    core = verbs(Language(CORE.files, "pub struct TYPE ", r"^    pub (\w+):"), record)
+    assert core
+    # The other languages keep the names of the columns with the values.
+    assert set(verbs(Language(files, RECORD_HEADER, field), record)) == set(core) - {"columns"}

@@ -34,9 +34,11 @@ export const ErrorCode = {
    */
   OUTBOX_MAYBE_APPLIED: "OUTBOX_MAYBE_APPLIED",
   /**
-   * This write in the outbox may use a row that an earlier one inserts, and that write was
-   * rejected or its row has got another key. It could have reached somebody else's row.
+   * This write in the outbox would not do on the cluster what it did on its device, because
+   * somebody else has changed the rows.
    */
+  OUTBOX_CONFLICT: "OUTBOX_CONFLICT",
+  /** This write in the outbox depends on an earlier one that is rejected. */
   OUTBOX_DEPENDENCY: "OUTBOX_DEPENDENCY",
   /** A write in the outbox reached the log before the previous one had an outcome. */
   OUTBOX_ORDER: "OUTBOX_ORDER",

@@ -32,6 +32,7 @@ export interface Native {
   outboxAdd(node: NativeNode, batch: Array<NativeSql>): Pending<number>;
   outboxList(node: NativeNode, rejected: boolean): Pending<Array<NativeOutboxWrite>>;
   outboxDismiss(node: NativeNode, id: number): Pending<void>;
+  outboxApplyAgain(node: NativeNode, id: number): Pending<number>;
   outboxFlush(node: NativeNode, timeout: number | undefined, cancel: Cancellation | undefined): Pending<void>;
   shutdown(isMainThread: boolean): void;
   createCluster(parent: string, size: number): Outcome<NativeCluster>;

@@ -70,7 +70,7 @@ from ._logging import start_logging
 from ._migrations import Migration, MigrationReport
 from ._node import open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
-from ._results import ColumnInfo, OutboxWrite, StatementInfo
+from ._results import ColumnInfo, OutboxRow, OutboxWrite, StatementInfo
 from ._sync.database import Database
 from ._sync.feed import Feed
 from ._sync.lock import Lock
@@ -127,6 +127,7 @@ __all__ = [
     "NotSupportedError",
     "OperationalError",
     "Outbox",
+    "OutboxRow",
     "OutboxWrite",
     "Param",
     "Params",

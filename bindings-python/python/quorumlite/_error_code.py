@@ -31,9 +31,11 @@ class ErrorCode:
     OUTBOX_MAYBE_APPLIED: Final = "OUTBOX_MAYBE_APPLIED"
     """The cluster no longer knows whether it applied this write in the outbox: it was added
     under another device's token, or comes from a very old backup."""
+    OUTBOX_CONFLICT: Final = "OUTBOX_CONFLICT"
+    """This write in the outbox would not do on the cluster what it did on its device, because
+    somebody else has changed the rows."""
     OUTBOX_DEPENDENCY: Final = "OUTBOX_DEPENDENCY"
-    """This write in the outbox may use a row that an earlier one inserts, and that write was
-    rejected or its row has got another key. It could have reached somebody else's row."""
+    """This write in the outbox depends on an earlier one that is rejected."""
     OUTBOX_ORDER: Final = "OUTBOX_ORDER"
     """A write in the outbox reached the log before the previous one had an outcome."""
     DATABASE_REPLACED: Final = "DATABASE_REPLACED"

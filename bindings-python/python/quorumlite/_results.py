@@ -50,6 +50,24 @@ class StatementInfo(Record):
 
 
 @final
+class OutboxRow(Record):
+    """A row that a rejected write changed on the device.
+
+    The values are by column name. An UPDATE has the key and the columns that it assigned.
+    """
+
+    table: str
+    key: tuple[str, ...]
+    """The names of the columns that identify the row."""
+    seen: dict[str, Any] | None
+    """The row on the device before the write; ``None`` for an insert."""
+    wanted: dict[str, Any] | None
+    """The row on the device after the write; ``None`` for a delete."""
+    found: dict[str, Any] | None
+    """The confirmed row when ``rejected`` was called; ``None`` if there was none."""
+
+
+@final
 class OutboxWrite(Record):
     """A pending or rejected write of an ``Outbox``."""
 
@@ -61,3 +79,15 @@ class OutboxWrite(Record):
     """Pairs of SQL and parameters, as ``add_batch`` takes them."""
     error: Error | None
     """Why the write was rejected, if it was."""
+    added_at_ms: int
+    """When it was added, in milliseconds since 1970 by this node's clock; 0 if 0.3 stored it."""
+    rejected_at_ms: int | None
+    """When this node learned of the rejection, in the same unit."""
+    rows: tuple[OutboxRow, ...]
+    """The rows that it changed. Empty while it is pending, on a member, and if 0.4 stored it."""
+
+
+def outbox_write(fields: tuple[Any, ...]) -> OutboxWrite:
+    """Return the write with these native fields, of which the rows are the last."""
+    rows = tuple(OutboxRow(*row) for row in fields[-1])
+    return OutboxWrite(*(*fields[:-1], rows))

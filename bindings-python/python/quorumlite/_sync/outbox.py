@@ -7,7 +7,7 @@ from typing import final
 from .. import _quorumlite
 from .._handle import Handle
 from .._quorumlite import NativeNode
-from .._results import OutboxWrite
+from .._results import OutboxWrite, outbox_write
 from .._types import Params, Statement
 
 
@@ -57,7 +57,7 @@ class Outbox(Handle[NativeNode]):
             UnavailableError: The outbox cannot be read (``DISK_ERROR``).
         """
         writes = _quorumlite.outbox_list(self._native, False).wait()
-        return [OutboxWrite(*fields) for fields in writes]
+        return [outbox_write(fields) for fields in writes]
 
     def rejected(self) -> list[OutboxWrite]:
         """Return the rejected writes, oldest first. They stay on disk until they are dismissed.
@@ -66,7 +66,7 @@ class Outbox(Handle[NativeNode]):
             UnavailableError: The outbox cannot be read (``DISK_ERROR``).
         """
         writes = _quorumlite.outbox_list(self._native, True).wait()
-        return [OutboxWrite(*fields) for fields in writes]
+        return [outbox_write(fields) for fields in writes]
 
     def dismiss(self, write_id: int) -> None:
         """Delete a rejected write, if it exists.
@@ -75,6 +75,20 @@ class Outbox(Handle[NativeNode]):
             ConfigError: The write is pending.
         """
         _quorumlite.outbox_dismiss(self._native, write_id).wait()
+
+    def apply_again(self, write_id: int) -> int:
+        """Replace a rejected write with a new pending one, and return its ID. Needs no network.
+
+        The new write sets only the columns in which ``wanted`` differs from ``seen``, and repeats
+        the additions, inserts and deletes. A write without ``rows`` runs its SQL again. After an
+        error, the rejected write stays.
+
+        Raises:
+            ConfigError: No rejected write has this ID (``CONFIG_INVALID``).
+            ConflictError: A row that it updates is gone (``OUTBOX_CONFLICT``).
+            Error: As for ``add``.
+        """
+        return _quorumlite.outbox_apply_again(self._native, write_id).wait()
 
     def flush(self, *, timeout: float | None = None) -> None:
         """Wait until every write that is pending now has been applied or rejected.

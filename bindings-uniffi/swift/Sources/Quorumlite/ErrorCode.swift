@@ -26,8 +26,10 @@ public enum ErrorCode {
     /// The cluster no longer knows whether it applied this write in the outbox: it was added
     /// under another device's token, or comes from a very old backup.
     public static let `outboxMaybeApplied` = "OUTBOX_MAYBE_APPLIED"
-    /// This write in the outbox may use a row that an earlier one inserts, and that write was
-    /// rejected or its row has got another key. It could have reached somebody else's row.
+    /// This write in the outbox would not do on the cluster what it did on its device, because
+    /// somebody else has changed the rows.
+    public static let `outboxConflict` = "OUTBOX_CONFLICT"
+    /// This write in the outbox depends on an earlier one that is rejected.
     public static let `outboxDependency` = "OUTBOX_DEPENDENCY"
     /// A write in the outbox reached the log before the previous one had an outcome.
     public static let `outboxOrder` = "OUTBOX_ORDER"

@@ -64,6 +64,21 @@ public struct Outbox: Sendable {
         try await detachable { [database] in try await database.native.outboxDismiss(id: id) }
     }
 
+    /// Replaces a rejected write with a new pending one, and returns its ID. Needs no network.
+    ///
+    /// The new write sets only the columns in which `wanted` differs from `seen`, and repeats the
+    /// additions, inserts and deletes. A write without `rows` runs its SQL again. After an error,
+    /// the rejected write stays.
+    ///
+    /// - Throws: `QuorumliteError`:
+    ///   - `config` if no rejected write has this ID (`CONFIG_INVALID`).
+    ///   - `conflict` if a row that it updates is gone (`OUTBOX_CONFLICT`).
+    ///   - Other errors as for `add`.
+    @discardableResult
+    public func applyAgain(_ id: UInt64) async throws -> UInt64 {
+        try await detachable { [database] in try await database.native.outboxApplyAgain(id: id) }
+    }
+
     /// Waits until every write that is pending now has been applied or rejected.
     ///
     /// - Throws: `timeout` if some are still pending after `timeout` seconds. They stay pending.
@@ -90,10 +105,19 @@ public struct OutboxWrite: Sendable, Identifiable {
     public let statements: [Statement]
     /// Why the write was rejected, if it was.
     public let error: QuorumliteError?
+    /// When it was added, in milliseconds since 1970 by this node's clock; 0 if 0.3 stored it.
+    public let addedAtMs: UInt64
+    /// When this node learned of the rejection, in the same unit.
+    public let rejectedAtMs: UInt64?
+    /// The rows that it changed. Empty while it is pending, on a member, and if 0.4 stored it.
+    public let rows: [OutboxRow]
 
     init(_ native: NativeOutboxWrite) {
         id = native.id()
         database = native.database()
+        addedAtMs = native.addedAtMs()
+        rejectedAtMs = native.rejectedAtMs()
+        rows = native.rows().map { OutboxRow($0) }
         statements = native.statements().map { stored in
             let values = stored.values.map { Value($0) }
             guard let names = stored.names else {
@@ -107,5 +131,28 @@ public struct OutboxWrite: Sendable, Identifiable {
         } catch let failure {
             self.error = QuorumliteError(any: failure)
         }
+    }
+}
+
+/// A row that a rejected write changed on the device. An UPDATE has the key and the columns that it
+/// assigned.
+public struct OutboxRow: Sendable, Hashable {
+    /// The name of its table.
+    public let table: String
+    /// The names of the columns that identify the row.
+    public let key: [String]
+    /// The row on the device before the write; nil for an insert.
+    public let seen: Row?
+    /// The row on the device after the write; nil for a delete.
+    public let wanted: Row?
+    /// The confirmed row when `Outbox.rejected` was called; nil if there was none.
+    public let found: Row?
+
+    init(_ native: RejectedRow) {
+        table = native.table
+        key = native.key
+        seen = native.seen.map { Row(columns: native.columns, values: $0.map { Value($0) }) }
+        wanted = native.wanted.map { Row(columns: native.columns, values: $0.map { Value($0) }) }
+        found = native.found.map { Row(columns: native.columns, values: $0.map { Value($0) }) }
     }
 }

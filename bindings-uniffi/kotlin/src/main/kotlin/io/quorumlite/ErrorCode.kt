@@ -36,9 +36,11 @@ public object ErrorCode {
      */
     public const val OUTBOX_MAYBE_APPLIED: String = "OUTBOX_MAYBE_APPLIED"
     /**
-     * This write in the outbox may use a row that an earlier one inserts, and that write was
-     * rejected or its row has got another key. It could have reached somebody else's row.
+     * This write in the outbox would not do on the cluster what it did on its device, because
+     * somebody else has changed the rows.
      */
+    public const val OUTBOX_CONFLICT: String = "OUTBOX_CONFLICT"
+    /** This write in the outbox depends on an earlier one that is rejected. */
     public const val OUTBOX_DEPENDENCY: String = "OUTBOX_DEPENDENCY"
     /** A write in the outbox reached the log before the previous one had an outcome. */
     public const val OUTBOX_ORDER: String = "OUTBOX_ORDER"

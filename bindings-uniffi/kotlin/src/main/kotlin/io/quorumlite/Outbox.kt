@@ -2,6 +2,7 @@ package io.quorumlite
 
 import io.quorumlite.ffi.NativeNode
 import io.quorumlite.ffi.NativeOutboxWrite
+import io.quorumlite.ffi.RejectedRow
 import kotlin.time.Duration
 
 /**
@@ -70,6 +71,21 @@ public class Outbox internal constructor(private val node: () -> NativeNode) {
     }
 
     /**
+     * Replaces the rejected write [id] with a new pending one, and returns its ID. Needs no network.
+     *
+     * The new write sets only the columns in which [OutboxRow.wanted] differs from [OutboxRow.seen], and repeats the
+     * additions, inserts and deletes. A write without rows runs its SQL again. After an error, the rejected write stays.
+     *
+     * @throws QuorumliteException.Config if no rejected write has this ID (`CONFIG_INVALID`).
+     * @throws QuorumliteException.Conflict if a row that it updates is gone (`OUTBOX_CONFLICT`).
+     * @throws QuorumliteException as for [add].
+     */
+    public suspend fun applyAgain(id: Long): Long {
+        val native = node()
+        return detachable { native.outboxApplyAgain(id.toULong()).toLong() }
+    }
+
+    /**
      * Waits until every write that is pending now has been applied or rejected.
      *
      * @throws QuorumliteException.Timeout if some are still pending, which does not cancel them.
@@ -93,15 +109,47 @@ public class Outbox internal constructor(private val node: () -> NativeNode) {
  * @property database the name of its database.
  * @property statements the statements, which are applied atomically.
  * @property error why the write was rejected, if it was.
+ * @property addedAtMs when it was added, in milliseconds since 1970 by this node's clock; 0 if 0.3 stored it.
+ * @property rejectedAtMs when this node learned of the rejection, in the same unit.
+ * @property rows the rows that it changed. Empty while it is pending, on a member, and if 0.4 stored it.
  */
 public class OutboxWrite internal constructor(
     public val id: Long,
     public val database: String,
     public val statements: List<Statement>,
     public val error: QuorumliteException?,
+    public val addedAtMs: Long,
+    public val rejectedAtMs: Long?,
+    public val rows: List<OutboxRow>,
 ) {
     override fun toString(): String = "OutboxWrite(id=$id, database=$database, statements=$statements, error=${error?.code})"
 }
+
+/**
+ * A row that a rejected write changed on the device. An UPDATE has the key and the columns that it assigned.
+ *
+ * @property table the name of its table.
+ * @property key the names of the columns that identify the row.
+ * @property seen the row on the device before the write; null for an insert.
+ * @property wanted the row on the device after the write; null for a delete.
+ * @property found the confirmed row when [Outbox.rejected] was called; null if there was none.
+ */
+public data class OutboxRow(
+    val table: String,
+    val key: List<String>,
+    val seen: Row?,
+    val wanted: Row?,
+    val found: Row?,
+)
+
+private fun outboxRow(native: RejectedRow): OutboxRow =
+    OutboxRow(
+        table = native.table,
+        key = native.key,
+        seen = native.seen?.let { Row(native.columns, it.map(::toKotlinValue)) },
+        wanted = native.wanted?.let { Row(native.columns, it.map(::toKotlinValue)) },
+        found = native.found?.let { Row(native.columns, it.map(::toKotlinValue)) },
+    )
 
 private fun outboxWrite(native: NativeOutboxWrite): OutboxWrite {
     val statements =
@@ -117,5 +165,13 @@ private fun outboxWrite(native: NativeOutboxWrite): OutboxWrite {
         } catch (e: QuorumliteException) {
             e
         }
-    return OutboxWrite(native.id().toLong(), native.database(), statements, error)
+    return OutboxWrite(
+        id = native.id().toLong(),
+        database = native.database(),
+        statements = statements,
+        error = error,
+        addedAtMs = native.addedAtMs().toLong(),
+        rejectedAtMs = native.rejectedAtMs()?.toLong(),
+        rows = native.rows().map(::outboxRow),
+    )
 }

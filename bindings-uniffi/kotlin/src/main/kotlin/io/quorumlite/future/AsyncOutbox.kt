@@ -55,6 +55,13 @@ public class AsyncOutbox internal constructor(private val outbox: Outbox, privat
         calls.completion { outbox.dismiss(id) }
 
     /**
+     * Replaces the rejected write [id] with a new pending one, and returns its ID. Needs no
+     * network. See [Outbox.applyAgain].
+     */
+    public fun applyAgain(id: Long): CompletableFuture<Long> =
+        calls.promise { outbox.applyAgain(id) }
+
+    /**
      * Waits until every write that is pending now has been applied or rejected. See
      * [Outbox.flush].
      */
