@@ -29,6 +29,7 @@ const VERBS = [
   "lifecycle",
   "feed",
   "token",
+  "device",
 ];
 // How long a step waits for a value that it expects, and for one that it does not.
 const EXPECTED = { timeoutMs: 30_000 };
@@ -60,7 +61,7 @@ export function load() {
       } catch (e) {
         throw new Error(`${where}: ${e.message}`, { cause: e });
       }
-      cases.push(loaded);
+      cases.push({ ...loaded, hasDevice: raw.steps.some((s) => "device" in s) });
     }
   }
   if (!cases.length) throw new Error(`no cases in ${CASES}`);
@@ -72,7 +73,7 @@ function steps(raw, prefix) {
   return [...setup, ...raw.steps.map((s) => step(s, prefix))];
 }
 
-function step({ on_database: onDatabase, ...raw }, prefix) {
+function step({ on_database: onDatabase, on_device: onDevice, ...raw }, prefix) {
   const verbs = VERBS.filter((verb) => verb in raw);
   if (verbs.length !== 1) throw new Error(`a step has one verb, not ${verbs}`);
   const [verb] = verbs;
@@ -105,6 +106,7 @@ function step({ on_database: onDatabase, ...raw }, prefix) {
       feed: raw.feed === "create" ? ["tables", "snapshot"] : ["rows"],
       session: [...results, "params", "in_transaction"],
       token: ["rows"],
+      device: ["rows"],
       script: ["rows_affected"],
     };
     only(raw, [...allowed[verb], verb, "error"], "step");
@@ -136,6 +138,7 @@ function step({ on_database: onDatabase, ...raw }, prefix) {
     text,
     block,
     onDatabase,
+    onDevice,
     outside: raw.outside?.replaceAll("{p}", prefix),
     each: raw.each?.map((params) => call({ sql: "", params }, prefix).params),
     migrations: raw.migrations?.map(migration),
@@ -247,6 +250,8 @@ export class CaseState {
   watch;
   feed;
   token;
+  device;
+  deviceDirectory;
   position;
   events = [];
 
@@ -258,6 +263,8 @@ export class CaseState {
     await this.session.close();
     await this.watch?.close();
     await this.feed?.close();
+    await this.device?.close();
+    if (this.deviceDirectory) rmSync(this.deviceDirectory, { recursive: true });
   }
 }
 
@@ -335,6 +342,45 @@ const TOKEN_ACTIONS = {
   },
 };
 
+function rejectedLines(row) {
+  const present = ["seen", "wanted", "found"].filter((word) => row[word] !== null);
+  return [[row.table, ...row.key], ...present.map((word) => [word, ...sortedValues(row[word])])];
+}
+
+const oldestRejected = async (device) => (await device.outbox.rejected())[0];
+
+/** The actions of the verb `device`, like those of `feed`. */
+const DEVICE_ACTIONS = {
+  async open({ node, state }) {
+    state.deviceDirectory = mkdtempSync(join(tmpdir(), "quorumlite-"));
+    state.device = await open(state.deviceDirectory, {
+      role: "learner",
+      join: [node.status().address],
+      token: state.token,
+      offlineWrites: true,
+      bigint: true,
+      ...EXPECTED,
+    });
+    return DEVICE_ACTIONS.sync(state);
+  },
+  async sync({ device }) {
+    await device.resume();
+    await device.outbox.flush();
+    await device.query("SELECT 1", [], { consistency: "linearizable" });
+    await device.suspend();
+    const rejected = await device.outbox.rejected();
+    assert.ok(rejected.every((write) => write.addedAtMs > 0 && write.rejectedAtMs > 0));
+    return rejected.map((write) => [write.error.code]);
+  },
+  rejected: async ({ device }) => (await oldestRejected(device)).rows.flatMap(rejectedLines),
+  dismiss: async ({ device }) => device.outbox.dismiss((await oldestRejected(device)).id),
+  async apply_again({ device }) {
+    const id = await device.outbox.applyAgain((await oldestRejected(device)).id);
+    const added = (await device.outbox.pending()).at(-1);
+    assert.deepEqual([added.id, added.rejectedAtMs], [id, null]);
+  },
+};
+
 /** The actions of the verb `database`, like those of `feed`. */
 const DATABASE_ACTIONS = {
   async create({ node, name, migrations }) {
@@ -361,7 +407,9 @@ function runHook(node, { events }, action) {
 
 /** Runs one step on a node or on a handle of the case. Returns the mismatch, or undefined. */
 export async function runStep(node, state, step, consistency) {
-  const difference = await runCall(node, state, step, consistency);
+  const difference = step.onDevice
+    ? await runCall(state.device, state, step)
+    : await runCall(node, state, step, consistency);
   const { session } = state;
   const { inTransaction } = step;
   if (difference || inTransaction === undefined || inTransaction === session.inTransaction) {
@@ -422,6 +470,9 @@ async function runCall(node, state, step, consistency) {
       if (node.status().address === null) return undefined;
       const name = `${step.prefix}device`;
       results = [{ rows: { arrays: (await TOKEN_ACTIONS[action]({ node, state, name })) ?? [] } }];
+    } else if (verb === "device") {
+      const arrays = (await DEVICE_ACTIONS[action]({ node, state, device: state.device })) ?? [];
+      results = [{ rows: { arrays } }];
     } else if (verb === "feed") {
       const arrays = (await FEED_ACTIONS[action]({ node, state, ...step.feed })) ?? [];
       results = [{ rows: { arrays } }];

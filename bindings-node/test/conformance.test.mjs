@@ -22,6 +22,7 @@ for (const [place, openNode] of Object.entries(places)) {
     const node = await openNode(t, { bigint: true });
     assert.ok(node.isOwner);
     for (const [i, c] of CASES.entries()) {
+      if (c.hasDevice) continue;
       await t.test(c.name, { skip: c.skip }, async () => {
         const prefix = `c${i}_`;
         const state = new CaseState(node);

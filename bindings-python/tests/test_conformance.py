@@ -27,7 +27,7 @@ LEFT_OVER = (
 )
 
 
-def case_parameters() -> list[object]:
+def case_parameters(cases: list[case_format.Case]) -> list[object]:
     """The cases as pytest parameters; those that Python leaves out are marked with the reason."""
     return [
         pytest.param(
@@ -35,7 +35,7 @@ def case_parameters() -> list[object]:
             id=case.name,
             marks=[pytest.mark.skip(reason=case.skip["python"])] if "python" in case.skip else [],
         )
-        for case in CASES
+        for case in cases
     ]
 
 
@@ -56,6 +56,7 @@ class Handles(ExitStack):
         self.feed: quorumlite.Feed | None = None
         self.feed_name = f"{prefix}feed"
         self.position = 0
+        self.phone: quorumlite.Node | None = None
         self.device, self.token = f"{prefix}device", ""
         self.prefix, self.database = prefix, f"{prefix}db/tenant"
         self.events: list[quorumlite.StatementEvent] = []
@@ -130,6 +131,35 @@ class Handles(ExitStack):
                     device.execute(f"DELETE FROM {self.device}")
         return case_format.difference(step.outcomes[0], [], rows, 0, 0)
 
+    def run_device(self, step: case_format.Step) -> str | None:
+        """Runs a step of the device. Returns the mismatch, or None."""
+        action = step.calls[0].sql
+        if action == "open":
+            place, join = self.enter_context(TemporaryDirectory()), [self.node.status().address]
+            options = {"token": self.token, "offline_writes": True, "timeout": TIMEOUT}
+            opened = quorumlite.open(place, role="learner", join=join, **options)
+            self.phone = self.enter_context(opened)
+        outbox = self.phone.outbox
+        rows: list[tuple[object, ...]] = []
+        match action:
+            case "open" | "sync":
+                self.phone.resume()
+                outbox.flush()
+                self.phone.query("SELECT 1", consistency="linearizable")
+                self.phone.suspend()
+                for write in outbox.rejected():
+                    assert min(write.added_at_ms, write.rejected_at_ms) > 0
+                    rows.append((write.error.code,))
+            case "rejected":
+                rows = [line for row in outbox.rejected()[0].rows for line in rejected_lines(row)]
+            case "dismiss":
+                outbox.dismiss(outbox.rejected()[0].id)
+            case "apply_again":
+                write_id = outbox.apply_again(outbox.rejected()[0].id)
+                added = outbox.pending()[-1]
+                assert (added.id, added.rejected_at_ms) == (write_id, None)
+        return case_format.difference(step.outcomes[0], [], rows, 0, 0)
+
     def run_feed(self, step: case_format.Step) -> str | None:
         """Runs a step of the feed. Returns the mismatch, or None."""
         rows: list[tuple[object, ...]] = []
@@ -176,6 +206,14 @@ def change_row(change: quorumlite.Change) -> tuple[object, ...]:
     return (change.op, change.table, change.old_rowid, change.new_rowid, *values)
 
 
+def rejected_lines(row: quorumlite.OutboxRow) -> Iterator[tuple[object, ...]]:
+    """A row of a rejected write as the cases write it."""
+    yield (row.table, *row.key)
+    for word, values in [("seen", row.seen), ("wanted", row.wanted), ("found", row.found)]:
+        if values is not None:
+            yield (word, *(values[name] for name in sorted(values)))
+
+
 def check_rows(
     expected: case_format.Outcome, rows: quorumlite.Rows, affected: int = 0, rowid: int = 0
 ) -> str | None:
@@ -205,6 +243,8 @@ def run_call(
 ) -> str | None:
     """Runs the call of a step. Returns the mismatch, or None."""
     call = step.calls[0]
+    if step.on_device:
+        node, consistency = handles.phone, None
     try:
         database = node.database(handles.database) if step.on_database else node
         if step.verb == "query":
@@ -230,6 +270,8 @@ def run_call(
             if node.status().address is None:
                 return None
             differences = [handles.run_token(step)]
+        elif step.verb == "device":
+            differences = [handles.run_device(step)]
         elif step.verb == "feed":
             differences = [handles.run_feed(step)]
         elif step.verb == "lifecycle":
@@ -324,7 +366,7 @@ def alone(
         yield node
 
 
-@pytest.mark.parametrize("case", case_parameters())
+@pytest.mark.parametrize("case", case_parameters([case for case in CASES if not case.has_device]))
 def test_standalone(case: case_format.Case, alone: quorumlite.Node) -> None:
     """A standalone node, on disk and in memory."""
     prefix = f"c{CASES.index(case)}_"
@@ -336,7 +378,7 @@ def test_standalone(case: case_format.Case, alone: quorumlite.Node) -> None:
 
 
 @pytest.mark.parametrize("via", NODE_IDS)
-@pytest.mark.parametrize("case", case_parameters())
+@pytest.mark.parametrize("case", case_parameters(CASES))
 @pytest.mark.slow
 def test_cluster(case: case_format.Case, via: str, cluster: dict[str, quorumlite.Node]) -> None:
     """Writes go through one node; all answer alike afterwards and hold the same content."""

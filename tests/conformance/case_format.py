@@ -35,6 +35,7 @@ VERBS = (
     "lifecycle",
     "feed",
     "token",
+    "device",
 )
 FEED_ACTIONS = {"create", "drop", "list", "open", "next", "idle", "writer", "ack", "ack_statement"}
 TOKEN_ACTIONS = {
@@ -47,6 +48,7 @@ TOKEN_ACTIONS = {
     "list",
     "write",
 }
+DEVICE_ACTIONS = {"open", "sync", "rejected", "dismiss", "apply_again"}
 DATABASE_ACTIONS = {"create", "migrate", "list", "has", "drop"}
 RUNNERS = {"sqlite3", "python", "rust", "node", "kotlin", "swift"}
 
@@ -90,6 +92,7 @@ class Step:
     options: dict[str, Any] = field(default_factory=dict)
     """The keyword arguments of `create_feed`, or the step's `migrations` or `outside`."""
     on_database: bool = False
+    on_device: bool = False
 
     def __str__(self) -> str:
         return f"{self.verb}: " + "; ".join(call.sql for call in self.calls)
@@ -105,6 +108,11 @@ class Case:
     since: str | None = None
     uses: list[str] = field(default_factory=list)
     raw: dict[str, Any] = field(default_factory=dict, repr=False)
+
+    @property
+    def has_device(self) -> bool:
+        """Whether it needs a cluster, to which its device can connect."""
+        return any("device" in step for step in self.raw["steps"])
 
     def steps(self, prefix: str) -> list[Step]:
         """The set-up and the steps with `{p}` replaced by `prefix`."""
@@ -252,6 +260,7 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
     verb = verbs[0]
     raw = dict(raw)
     on_database = raw.pop("on_database", False)
+    on_device = raw.pop("on_device", False)
     results = {"columns", "rows"}
     block: Block = []
     options: dict[str, Any] = {}
@@ -298,9 +307,9 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
         _only(raw, results | {verb, "error"} if raw[verb] else {verb}, "step")
         calls = [Call(str(raw[verb]))]
         outcomes = [_outcome(raw, prefix)]
-    elif verb == "token":
-        if raw[verb] not in TOKEN_ACTIONS:
-            raise FormatError(f"unknown token action {raw[verb]!r}")
+    elif verb in ("token", "device"):
+        if raw[verb] not in (TOKEN_ACTIONS if verb == "token" else DEVICE_ACTIONS):
+            raise FormatError(f"unknown {verb} action {raw[verb]!r}")
         _only(raw, {verb, "rows", "error"}, "step")
         calls = [Call(raw[verb])]
         outcomes = [_outcome(raw, prefix)]
@@ -334,6 +343,7 @@ def _step(raw: dict[str, Any], prefix: str) -> Step:
         if outcomes != [Outcome()] * len(outcomes):
             raise FormatError("a step expects an error or a result, not both")
     idle = raw.get("watch_next") is False
+    in_transaction = raw.get("in_transaction")
     return Step(
-        verb, calls, outcomes, error, raw.get("in_transaction"), block, idle, options, on_database
+        verb, calls, outcomes, error, in_transaction, block, idle, options, on_database, on_device
     )

@@ -154,6 +154,8 @@ struct Step {
     let migrations: [Migration]
     /// Whether the call is made on `database` instead of the node.
     let onDatabase: Bool
+    /// Whether the call is made on the case's device instead of the node.
+    let onDevice: Bool
     let prefix: String
 
     /// The name in a `token` step.
@@ -167,7 +169,7 @@ struct Step {
         let verbs = [
             "execute", "execute_batch", "outbox", "query", "session", "script", "transaction",
             "token", "watch", "watch_next", "lifecycle", "feed", "execute_many", "query_one",
-            "query_value", "database", "statements",
+            "query_value", "database", "statements", "device",
         ]
         let given = (raw as? [String: Any]).map { t in verbs.filter { t[$0] != nil } } ?? []
         guard given.count == 1 else { throw FormatError("a step has one verb, not \(given)") }
@@ -176,9 +178,10 @@ struct Step {
         let counts = ["rows_affected", "last_insert_rowid"]
         let withoutDatabase = [
             "session", "outbox", "token", "watch", "watch_next", "lifecycle", "feed", "database",
-            "statements",
+            "statements", "device",
         ]
-        let common = [verb, "error"] + (withoutDatabase.contains(verb) ? [] : ["on_database"])
+        let places: [String] = withoutDatabase.contains(verb) ? [] : ["on_database", "on_device"]
+        let common = [verb, "error"] + places
         let table: Table
         if verb == "execute_batch" || verb == "outbox" {
             table = try Table(raw, common + ["results"], "step")
@@ -212,7 +215,7 @@ struct Step {
                 case "lifecycle": [String]()
                 case "script": ["rows_affected"]
                 case "execute_many": counts + ["each"]
-                case "token", "statements": ["rows"]
+                case "token", "statements", "device": ["rows"]
                 case "database": ["rows", "migrations"]
                 case "feed": ["rows", "tables", "snapshot"]
                 default: results + ["params"]
@@ -224,6 +227,7 @@ struct Step {
         self.prefix = prefix
         migrations = try readMigrations(table)
         onDatabase = try table.find("on_database") ?? false
+        onDevice = try table.find("on_device") ?? false
         if verb == "execute_many" {
             each = try table.list("each").map { try Step.call("", $0, prefix).params }
         }

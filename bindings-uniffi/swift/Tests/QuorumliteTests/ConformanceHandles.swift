@@ -5,6 +5,7 @@ import XCTest
 /// The handles that stay open between the steps of a conformance case. Releasing it closes them.
 final class Handles {
     let session: Session
+    let phone = CaseDevice()
     private let node: Node
     private var results = ResultQueue()
     private var watcher: Task<Void, Never>?
@@ -75,6 +76,12 @@ final class Handles {
         default:
             throw FormatError("unknown token action \(step.text)")
         }
+        return Rows(columns: [], values: rows)
+    }
+
+    /// Runs a `device` step.
+    func device(_ step: Step) async throws -> Rows {
+        let rows = try await phone.perform(step.calls[0].sql, member: node, token: issued)
         return Rows(columns: [], values: rows)
     }
 

@@ -16,6 +16,7 @@ final class ConformanceTests: NodeTestCase {
     private func checkStandalone(at location: () throws -> String) async throws {
         var done = 0
         for c in try cases() {
+            if try c.steps("s_").contains(where: { $0.verb == "device" }) { continue }
             // Each case has a fresh node to itself.
             let config = Config(directory: try location(), timeout: 30)
             try await withNode(config) { node in
@@ -67,7 +68,15 @@ final class ConformanceTests: NodeTestCase {
         _ c: Case, _ prefix: String, via node: Node, of nodes: [Node]
     ) async throws -> String? {
         let handles = try Handles(node)
-        for step in try c.steps(prefix) {
+        let difference = try await firstDifference(c.steps(prefix), handles, via: node, of: nodes)
+        try await handles.phone.close()
+        return difference
+    }
+
+    private func firstDifference(
+        _ steps: [Step], _ handles: Handles, via node: Node, of nodes: [Node]
+    ) async throws -> String? {
+        for step in steps {
             if let difference = try await run(
                 step, on: node, in: handles, consistency: .linearizable)
             {
@@ -89,6 +98,9 @@ final class ConformanceTests: NodeTestCase {
     private func run(
         _ step: Step, on node: Node, in handles: Handles, consistency: Consistency = .automatic
     ) async throws -> String? {
+        if step.onDevice {
+            return try await call(step, on: handles.phone.node(), in: handles, .automatic)
+        }
         if let difference = try await call(step, on: node, in: handles, consistency) {
             return difference
         }
@@ -147,6 +159,8 @@ final class ConformanceTests: NodeTestCase {
             case "token":
                 guard let address = try node.status().address else { return nil }
                 results = [(try await handles.token(step, address), nil, nil)]
+            case "device":
+                results = [(try await handles.device(step), nil, nil)]
             case "feed":
                 results = [(try await handles.feed(XCTUnwrap(step.feed)), nil, nil)]
             case "outbox":

@@ -45,6 +45,7 @@ struct RawStep {
     watch_next: Option<bool>,
     feed: Option<FeedAction>,
     token: Option<TokenAction>,
+    device: Option<DeviceAction>,
     query_one: Option<String>,
     query_value: Option<String>,
     execute_many: Option<String>,
@@ -55,6 +56,8 @@ struct RawStep {
     outside: Option<String>,
     #[serde(default)]
     on_database: bool,
+    #[serde(default)]
+    on_device: bool,
     tables: Option<Vec<String>>,
     snapshot: Option<bool>,
     in_transaction: Option<bool>,
@@ -105,6 +108,17 @@ pub enum TokenAction {
     Revoke,
     List,
     Write,
+}
+
+/// The value of the verb `device`.
+#[derive(Deserialize, Debug, Clone, Copy)]
+#[serde(rename_all = "snake_case")]
+pub enum DeviceAction {
+    Open,
+    Sync,
+    Rejected,
+    Dismiss,
+    ApplyAgain,
 }
 
 /// The value of the verb `feed`.
@@ -213,6 +227,7 @@ pub enum Call {
     Feed(FeedCall),
     /// An action on the token of this name.
     Token(TokenAction, String),
+    Device(DeviceAction),
 }
 
 /// One call and its expected outcome.
@@ -224,6 +239,8 @@ pub struct Step {
     pub in_transaction: Option<bool>,
     /// Whether it uses the case's database instead of `main`.
     pub on_database: bool,
+    /// Whether it uses the case's device instead of the node.
+    pub on_device: bool,
 }
 
 /// A statement's expected result. Absent fields are not compared.
@@ -269,6 +286,11 @@ impl Case {
         self.raw.skip.get("rust").map(String::as_str)
     }
 
+    /// Whether it needs a cluster, to which its device can connect.
+    pub fn has_device(&self) -> bool {
+        self.raw.steps.iter().any(|step| step.device.is_some())
+    }
+
     /// The set-up and the steps with `{p}` replaced by `prefix`.
     pub fn steps(&self, prefix: &str) -> Result<Vec<Step>, String> {
         let setup = self.raw.setup.iter().map(|sql| {
@@ -278,6 +300,7 @@ impl Case {
                 error: None,
                 in_transaction: None,
                 on_database: false,
+                on_device: false,
             })
         });
         setup.chain(self.raw.steps.iter().map(|raw| step(raw, prefix))).collect()
@@ -302,6 +325,7 @@ impl Step {
             Call::Watch(s) => format!("watch: {}", s.sql),
             Call::WatchNext(arrives) => format!("watch_next: {arrives}"),
             Call::Token(action, _) => format!("token: {action:?}"),
+            Call::Device(action) => format!("device: {action:?}"),
             Call::Feed(call) => format!("feed: {:?}", call.action),
             Call::Outbox(list) => format!("outbox: {list:?}"),
             Call::Batch(list) => {
@@ -385,6 +409,7 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
             error,
             in_transaction: None,
             on_database: raw.on_database,
+            on_device: raw.on_device,
         });
     }
     if let Some(call) = subscription_call(raw, prefix)? {
@@ -404,6 +429,7 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
             error,
             in_transaction: None,
             on_database: raw.on_database,
+            on_device: raw.on_device,
         });
     }
     if let Some(step) = session_step(raw, &outcome, prefix)? {
@@ -445,10 +471,12 @@ fn step(raw: &RawStep, prefix: &str) -> Result<Step, String> {
         error: raw.error.clone(),
         in_transaction: None,
         on_database: raw.on_database,
+        on_device: raw.on_device,
     })
 }
 
-/// The call, if the step reads one row, runs many, manages a database or uses the statement hook.
+/// The call, if the step reads one row, runs many, manages a database or a device, or uses the
+/// statement hook.
 fn database_call(raw: &RawStep, prefix: &str) -> Result<Option<Call>, String> {
     Ok(if let Some(sql) = &raw.query_one {
         Some(Call::QueryOne(statement(sql, &raw.params, prefix)?))
@@ -461,7 +489,7 @@ fn database_call(raw: &RawStep, prefix: &str) -> Result<Option<Call>, String> {
         let migrations = (1..).zip(raw.migrations.iter().flatten());
         Some(Call::Database(action, migrations.map(|(i, raw)| migration(i, raw)).collect()))
     } else {
-        raw.statements.map(Call::Statements)
+        raw.statements.map(Call::Statements).or(raw.device.map(Call::Device))
     })
 }
 
@@ -550,6 +578,7 @@ fn session_step(
         error,
         in_transaction: raw.in_transaction,
         on_database: raw.on_database,
+        on_device: raw.on_device,
     }))
 }
 

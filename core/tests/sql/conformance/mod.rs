@@ -3,12 +3,14 @@
 
 mod case_format;
 mod databases;
+mod device;
 mod subscriptions;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use case_format::{Action, Call, Case, Step};
+use device::Device;
 use quorumlite::testing::TestCluster;
 use quorumlite::{
     Config, Consistency, Database, Error, Node, ReadOptions, Rows, Session, SessionOptions,
@@ -50,6 +52,7 @@ struct State {
     session: Session,
     subscriptions: Subscriptions,
     recorded: databases::Recorded,
+    device: Device,
 }
 
 /// Makes the call of a step, and describes any mismatch in its result.
@@ -59,7 +62,10 @@ async fn call(
     step: &Step,
     consistency: Option<Consistency>,
 ) -> Result<Option<String>, Error> {
-    let State { prefix, session, subscriptions, recorded } = state;
+    let State { prefix, session, subscriptions, recorded, device } = state;
+    let on_device = step.on_device.then(|| device.node().clone());
+    let node = on_device.as_ref().unwrap_or(node);
+    let consistency = consistency.filter(|_| !step.on_device);
     let database: &Database =
         if step.on_database { &node.database(&databases::name(prefix)).await? } else { node };
     let compare = |rows: Rows| step.outcomes[0].rows_difference(&rows);
@@ -123,6 +129,7 @@ async fn call(
         Call::Token(action, name) => {
             subscriptions.token(node, *action, name, &step.outcomes[0]).await
         }
+        Call::Device(action) => device.run(node, *action, &subscriptions.token).await.map(compare),
         Call::Feed(call) => subscriptions.feed(node, call, &step.outcomes[0]).await,
     }
 }
@@ -188,6 +195,7 @@ async fn run(case: &Case, nodes: &[Node], via: usize, p: &str) -> Result<(), Str
         session: open(&nodes[via])?,
         subscriptions: Subscriptions::default(),
         recorded: databases::Recorded::default(),
+        device: Device::default(),
     };
     for step in case.steps(p)? {
         let on = |n: usize, e: String| format!("on n{}: {}\n{e}", n + 1, step.sql());
@@ -201,7 +209,7 @@ async fn run(case: &Case, nodes: &[Node], via: usize, p: &str) -> Result<(), Str
         }
     }
     state.subscriptions.close_consumer().await;
-    Ok(())
+    state.device.close().await.map_err(|e| format!("closing the device: {e:?}"))
 }
 
 /// Fails unless all nodes hold the same content.
@@ -255,7 +263,8 @@ fn report(failures: &[String], run: usize) {
 async fn run_all(nodes: &[Node], place: &str) -> (Vec<String>, usize) {
     let mut failures = Vec::new();
     let mut runs = 0;
-    for (number, case) in cases().iter().enumerate().filter(|(_, c)| c.skipped().is_none()) {
+    let applies = |case: &Case| case.skipped().is_none() && (nodes.len() > 1 || !case.has_device());
+    for (number, case) in cases().iter().enumerate().filter(|(_, case)| applies(case)) {
         for via in 0..nodes.len() {
             runs += 1;
             let prefix = format!("c{number}n{}_", via + 1);

@@ -16,7 +16,7 @@ pub struct Subscriptions {
     watch: Option<Watch>,
     consumer: Option<Feed>,
     position: u64,
-    token: String,
+    pub token: String,
 }
 
 impl Subscriptions {

@@ -13,12 +13,15 @@ import org.tomlj.TomlTable
 private val RUNNERS = setOf("sqlite3", "python", "rust", "node", "kotlin", "swift")
 private val KINDS = setOf("Sql", "Constraint", "Conflict", "Forbidden", "Busy", "Config")
 private val DATABASE_VERBS = setOf("execute", "execute_batch", "execute_many", "query", "query_one", "query_value", "script", "transaction")
-private val VERBS = DATABASE_VERBS + setOf("database", "feed", "lifecycle", "outbox", "session", "statements", "token", "watch", "watch_next")
+private val VERBS = DATABASE_VERBS + setOf("database", "device", "feed", "lifecycle", "outbox", "session", "statements", "token", "watch", "watch_next")
 private val ROWS = setOf("columns", "rows")
 private val COUNTS = setOf("rows_affected", "last_insert_rowid")
 
 /** A test case. [steps] substitutes the table prefix. */
 internal class Case(val file: String, val name: String, val skip: String?, private val raw: TomlTable) {
+    /** Whether it needs a cluster, to which its device can connect. */
+    val hasDevice: Boolean get() = raw.getArray("steps").items().any { (it as TomlTable).contains("device") }
+
     fun steps(prefix: String): List<Step> {
         val setup = raw.getArray("setup").items().map { Step("execute", Statement(it as String, prefix)) }
         return setup + raw.getArray("steps").items().map { step(it as TomlTable, prefix) }
@@ -63,6 +66,7 @@ internal class Step(
     val feed: FeedStep? = null,
     val prefix: String = "",
     val onDatabase: Boolean = false,
+    val onDevice: Boolean = false,
     /** SQL that a transaction's function passes to the node. */
     val outside: String? = null,
     /** The rows of `execute_many`. */
@@ -119,7 +123,7 @@ private fun TomlTable.only(allowed: Set<String>, where: String) {
 
 private fun step(raw: TomlTable, prefix: String): Step {
     val verb = VERBS.single { raw.contains(it) }
-    val common = setOfNotNull(verb, "error", "on_database".takeIf { verb in DATABASE_VERBS })
+    val common = if (verb in DATABASE_VERBS) setOf(verb, "error", "on_database", "on_device") else setOf(verb, "error")
     val calls: List<Call>
     val expected: List<Expected>
     var block = emptyList<Any>()
@@ -156,7 +160,7 @@ private fun step(raw: TomlTable, prefix: String): Step {
                 "script" -> setOf("rows_affected")
                 "execute_many" -> COUNTS + "each"
                 "database" -> setOf("rows", "migrations")
-                "statements", "token" -> setOf("rows")
+                "statements", "token", "device" -> setOf("rows")
                 "feed" -> setOf("rows", "tables", "snapshot")
                 else -> ROWS + "params"
             }
@@ -187,6 +191,7 @@ private fun step(raw: TomlTable, prefix: String): Step {
         feed,
         prefix,
         onDatabase = raw.getBoolean("on_database") == true,
+        onDevice = raw.getBoolean("on_device") == true,
         outside = raw.getString("outside")?.replace("{p}", prefix),
         each = raw.getArray("each").items().map { parameters(it, prefix) },
         migrations = raw.getArray("migrations").items().mapIndexed { i, item -> migration(i + 1L, item as TomlTable) },

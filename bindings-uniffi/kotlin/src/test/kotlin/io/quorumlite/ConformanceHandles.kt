@@ -18,6 +18,7 @@ private val IDLE = 50.milliseconds
 /** The handles that stay open between the steps of a conformance case. */
 internal class Handles(private val node: Node) : AutoCloseable {
     val session = node.session()
+    val device = CaseDevice()
     private var results: ReceiveChannel<Rows>? = null
     private var consumer: Feed? = null
     private var position = 0L
@@ -66,6 +67,9 @@ internal class Handles(private val node: Node) : AutoCloseable {
         }
         return unnamedRows(rows)
     }
+
+    /** Runs a `device` step. */
+    suspend fun runDevice(step: Step): Rows = unnamedRows(device.perform(step.calls.single().sql, node, issued))
 
     /** Runs a `feed` step. */
     suspend fun feed(step: FeedStep): Rows {
@@ -128,6 +132,7 @@ internal class Handles(private val node: Node) : AutoCloseable {
         results?.cancel()
         consumer?.close()
         session.close()
+        device.close()
     }
 }
 

@@ -39,7 +39,7 @@ internal class ConformanceTest {
         test { standalone[location] = Quorumlite.open(Config(location).copy(timeout = 30.seconds)) }
         val node = standalone.getValue(location)
         assertEquals(true, node.isOwner())
-        return cases.mapIndexed { i, case ->
+        return cases.filterNot { it.hasDevice }.mapIndexed { i, case ->
             dynamicTest(case.name) {
                 assumeTrue(case.skip == null, case.skip)
                 test {
@@ -114,7 +114,8 @@ internal class ConformanceTest {
 /** Runs one step on the node or session. Returns the mismatch, or `null`. */
 private suspend fun difference(node: Node, handles: Handles, step: Step, level: Consistency?): String? {
     val open = step.inTransaction
-    return callDifference(node, handles, step, level)
+    val target = if (step.onDevice) handles.device.node else node
+    return callDifference(target, handles, step, if (step.onDevice) null else level)
         ?: if (open == null || open == handles.session.inTransaction) null else "inTransaction is not $open"
 }
 
@@ -154,6 +155,7 @@ private suspend fun callDifference(node: Node, handles: Handles, step: Step, lev
                     val address = node.status().address ?: return null
                     listOf(ExecuteResult(0, 0, 0, handles.token(step, address)))
                 }
+                "device" -> listOf(ExecuteResult(0, 0, 0, handles.runDevice(step)))
                 "feed" -> listOf(ExecuteResult(0, 0, 0, handles.feed(checkNotNull(step.feed))))
                 else -> listOf(single(database, step.verb, step.calls.single(), level))
             }
