@@ -34,6 +34,10 @@ export class Cluster {
     for (const id of IDS) await this.serve(id);
   }
 
+  address(id: Id) {
+    return this.addresses[IDS.indexOf(id)];
+  }
+
   url(id: Id) {
     return `http://${this.addresses[IDS.length + IDS.indexOf(id)]}`;
   }
@@ -41,7 +45,7 @@ export class Cluster {
   async serve(id: Id, hasBackups = true) {
     const options = {
       "node-id": id,
-      listen: this.addresses[IDS.indexOf(id)],
+      listen: this.address(id),
       http: new URL(this.url(id)).host,
       "http-users": "users.json",
       ...(hasBackups && { backups: join(this.folder, "backups") }),

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdirSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { HTML } from "./data.ts";
 import { cluster, scenario } from "./harness.ts";
@@ -58,6 +58,22 @@ scenario("issues, edits and revokes a device token", "admin", async (tab) => {
   await tab.button("Revoke").click();
   await tab.confirm("Revoke");
   await tab.sees("No tokens");
+});
+
+scenario("shows a device's lag, and its label as text", "admin", async (tab) => {
+  const label = "<b>2.1</b>";
+  const issued = await cluster.request("POST", "/api/tokens/van", { rights: "read" });
+  writeFileSync(join(cluster.folder, "token"), JSON.parse(issued).token, { mode: 0o600 });
+  mkdirSync(join(cluster.folder, "van"));
+  await tab.open("devices");
+  await tab.sees("Not yet", tab.row("van"));
+  const dial = ["--role=learner", `--join=${cluster.address("n2")}`, "--token-file=token"];
+  await cluster.spawn("van", ["shell", "van", ...dial, `--device-label=${label}`], "SELECT 1;\n");
+  await tab.sees(label, tab.row("van"));
+  await tab.sees("0 commits", tab.row("van"));
+  await tab.review("devices-seen");
+  await cluster.kill("van");
+  await cluster.request("DELETE", "/api/tokens/van");
 });
 
 scenario("downloads and restores a backup", "admin", async (tab) => {
