@@ -66,7 +66,7 @@ async fn serve(machine: usize) {
     running(machine, |running| running.open = Some((Handle::current(), node.clone())));
     tokio::spawn(equal_state::run(machine, node.clone()));
     let clients = if world().has_token(machine) {
-        tokio::spawn(workloads::tokens::run(machine, node.clone()))
+        tokio::spawn(workloads::run_token_clients(machine, node.clone()))
     } else {
         tokio::spawn(live_query::run(machine, node.clone()));
         tokio::spawn(workloads::run_clients(machine, node.clone()))

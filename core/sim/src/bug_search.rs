@@ -114,6 +114,9 @@ fn is_promising(bug: InjectedBug, plan: &Plan) -> bool {
         LoseChange | RepeatChange | SkipAcknowledgementCheck => runs(Workload::Feed),
         ServeUncommitted => can_fail_over && plan.devices > 0,
         ForgetOutboxSequence | ForgetDecidedWrites | SkipOutboxPositions => plan.devices > 0,
+        SkipRowComparison | CompareAdditions | ContinueAfterRejection | KeepDependentWrites => {
+            plan.devices + plan.token_devices > 1 && !plan.is_upgraded
+        }
         SkipBaseCheck | ReuseVersion => can_fail_over && injects(Fault::Isolation),
         PurgeUnsyncedPages => plan.machines == 1 && plan.faults.contains(&Fault::Purge),
         PublishUnverified | AllowPlainWriter | AdoptChangedFile | KeepEarlyLock | LockLate

@@ -15,6 +15,7 @@ pub mod fresh_reads;
 pub mod guards;
 pub mod linearizable;
 mod log_matching;
+pub mod offline_edits;
 mod one_cluster;
 mod one_leader;
 pub mod page_history;

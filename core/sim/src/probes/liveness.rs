@@ -8,7 +8,7 @@ use quorumlite::Node;
 use crate::identity::name;
 use crate::kernel;
 use crate::trace::{broken, require};
-use crate::workloads;
+use crate::workloads::{self, jobs};
 use crate::world::world;
 
 /// Covers TCP backoff, a retry after `open` times out, and a long statement after a restart.
@@ -38,6 +38,12 @@ pub fn check_devices() {
     }
     for device in world().token_devices() {
         retry_until(device, BOUND, workloads::tokens::verify);
+    }
+    let devices = world().devices().chain(world().token_devices());
+    let rejected: Vec<_> =
+        devices.flat_map(|device| retry_until(device, BOUND, jobs::verify_reports)).collect();
+    if let Some(audit) = retry_until(world().leader(), BOUND, jobs::read_audit) {
+        jobs::verify(&audit, &rejected);
     }
 }
 

@@ -123,8 +123,12 @@ impl Client {
     }
 
     /// Reads the local copy, on a device with its pending writes.
+    pub async fn read_with_pending(&self, sql: &str) -> Option<Rows> {
+        self.read_with(sql, Consistency::None, false).await
+    }
+
     pub async fn numbers_with_pending(&self, sql: &str) -> Option<Vec<i64>> {
-        self.read_with(sql, Consistency::None, false).await.as_ref().map(numbers)
+        self.read_with_pending(sql).await.as_ref().map(numbers)
     }
 
     async fn read_with(&self, sql: &str, level: Consistency, confirmed: bool) -> Option<Rows> {

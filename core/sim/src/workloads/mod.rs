@@ -11,6 +11,7 @@ pub mod counter;
 mod feed;
 pub mod flags;
 mod interface;
+pub mod jobs;
 mod list_append;
 mod load;
 mod locks;
@@ -157,6 +158,9 @@ pub async fn run_clients(machine: usize, node: Node) {
     if plan.token_devices > 0 {
         clients.spawn(tokens::run(machine, client.node.clone()));
     }
+    if plan.devices + plan.token_devices > 0 {
+        clients.spawn(jobs::run(machine, client.node.clone()));
+    }
     for _ in (0..=plan.clients).filter(|_| plan.has_places) {
         clients.spawn(pages::run());
     }
@@ -172,6 +176,11 @@ pub async fn run_clients(machine: usize, node: Node) {
         });
     }
     clients.join_all().await;
+}
+
+/// Runs the clients of a device with a token until the run quiesces.
+pub async fn run_token_clients(machine: usize, node: Node) {
+    tokio::join!(tokens::run(machine, node.clone()), jobs::run(machine, node));
 }
 
 /// Makes sure that the local copy has the tables. Any number of nodes may do so at once.

@@ -7,7 +7,7 @@ use quorumlite::{Consistency, ErrorKind, Node, OutboxWrite, Params, params};
 use tokio::time::sleep;
 
 use super::client::{self, Client};
-use super::histories;
+use super::{histories, jobs};
 use crate::identity::name;
 use crate::invariants::device_view::Readings;
 use crate::invariants::exactly_once::{Ledger, Outcome};
@@ -20,11 +20,10 @@ pub const SCHEMA: &[&str] = &[
     "INSERT OR IGNORE INTO quorumlite_append_only VALUES ('sent')",
     "CREATE TABLE IF NOT EXISTS sent(id INTEGER PRIMARY KEY, device NOT NULL, number)",
     "CREATE TABLE IF NOT EXISTS orders(id INTEGER PRIMARY KEY, name UNIQUE, owner, lines)",
-    // A write that contains the key of a pending order counts as dependent on it.
-    "INSERT OR IGNORE INTO orders(id, name) VALUES (1000000, 'above the numbers of other writes')",
+    "INSERT OR IGNORE INTO orders(id, name) VALUES (0, 'first')",
 ];
 const SEND: &str = "INSERT INTO sent(device, number) VALUES (?2, ?1)";
-/// The cluster may compute another key than the device.
+/// The cluster may compute another key than the device, and must then reject it.
 const ORDER: &str =
     "INSERT INTO orders(id, name, owner) VALUES ((SELECT max(id) + 1 FROM orders), ?, 'device')";
 
@@ -34,8 +33,9 @@ pub struct History {
     ledger: Ledger,
     /// The number of orders that it has begun.
     orders: u64,
-    /// The name of each order that was still pending when its line was added, and the ID of that write.
-    lines: BTreeSet<(String, u64)>,
+    /// The name of each order that was still pending when its line was added, the ID of that write,
+    /// and whether the device has shown the line. It has not if it was already hiding the order.
+    lines: BTreeSet<(String, u64, bool)>,
 }
 
 fn history<T>(device: usize, change: impl FnOnce(&mut History) -> T) -> T {
@@ -126,7 +126,9 @@ async fn place_order(device: usize, client: &Client) -> Option<()> {
     let line = outbox.add(sql, params![format!("line of {order}"), key]);
     let line = client.call(format!("add a line to {order}"), line).await.ok()?;
     if outbox.pending().await.ok()?.iter().any(|write| write.id == insert) {
-        history(device, |history| history.lines.insert((order, line)));
+        let shown = client.numbers_with_pending(&format!("{own} AND lines IS NOT NULL")).await;
+        let is_shown = shown.is_some_and(|keys| keys == [key]);
+        history(device, |history| history.lines.insert((order, line, is_shown)));
     }
     Some(())
 }
@@ -141,21 +143,30 @@ pub async fn verify(device: usize, node: Node) -> Option<()> {
     require!(found.is_sorted_by(|a, b| a < b), "{} has written {found:?}", name(device));
     history(device, |history| history.ledger.check("sent", &found));
 
-    let rejected = outbox.rejected().await.ok()?;
+    let mut rejected = outbox.rejected().await.ok()?;
+    rejected.retain(|write| write.database != jobs::DATABASE);
     for write in &rejected {
         let code = write.error.as_ref().map(|error| error.code().as_str());
         let is_expected = write.statements[0].sql != SEND
-            && matches!(code, Some("SQLITE_CONSTRAINT_UNIQUE" | "OUTBOX_DEPENDENCY"));
+            && matches!(
+                code,
+                Some("SQLITE_CONSTRAINT_UNIQUE" | "OUTBOX_CONFLICT" | "OUTBOX_DEPENDENCY")
+            );
         require!(is_expected, "an unexpected rejection: {write:?}");
         world().count("outbox-rejections");
     }
-    for (order, id) in history(device, |history| history.lines.clone()) {
+    for (order, id, is_shown) in history(device, |history| history.lines.clone()) {
         let sql = format!(
             "SELECT name IS '{order}' AND owner = 'device' FROM orders WHERE instr(lines, ' {order};')"
         );
         let are_own = client.numbers(&sql, Consistency::None).await?;
-        let expected = if rejected.iter().any(|write| write.id == id) { &[][..] } else { &[1] };
-        require!(are_own == expected, "the line of {order} is in the rows {are_own:?}");
+        let is_rejected = rejected.iter().any(|write| write.id == id);
+        let is_right = match are_own[..] {
+            [] => is_rejected || !is_shown,
+            [1] => !is_rejected,
+            _ => false,
+        };
+        require!(is_right, "the line of {order} is in the rows {are_own:?}");
     }
     Some(())
 }

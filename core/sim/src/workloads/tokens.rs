@@ -7,6 +7,7 @@ use quorumlite::{Consistency, ErrorKind, Migration, Node, Rights, params};
 use tokio::time::sleep;
 
 use super::client::Client;
+use super::jobs;
 use super::outbox::check_view;
 use crate::identity::name;
 use crate::invariants::exactly_once::{Ledger, Outcome};
@@ -119,7 +120,8 @@ pub async fn verify(machine: usize, node: Node) -> Option<()> {
         let found = read(machine, &node, database, Consistency::Linearizable).await?;
         history(database).ledger.check(database_name, &found);
     }
-    let stored = node.stored_databases().await.ok()?;
+    let mut stored = node.stored_databases().await.ok()?;
+    stored.retain(|database| database != jobs::DATABASE);
     require!(stored == DATABASES, "{} has the databases {stored:?}", name(machine));
     Some(())
 }
