@@ -54,6 +54,7 @@ FOREIGN_WRITES = [
     "REPLACE INTO job(id, text) VALUES ('b', 'Changed')",
     "INSERT OR REPLACE INTO job(id, code) VALUES ('c', 'B')",
     "WITH one AS (SELECT 'b') REPLACE INTO job(id) SELECT * FROM one",
+    "; \ufeff/* replace( */ insert or/**/replace into main.job(id) values ('b')",
     "UPDATE OR REPLACE job SET code = 'B' WHERE id = 'a'",
     "UPDATE OR REPLACE job SET id = 'b' WHERE id = 'a'",
     "INSERT INTO job(id) VALUES ('b') ON CONFLICT DO UPDATE SET owner = excluded.owner",
@@ -248,8 +249,13 @@ def test_a_statement_cannot_hide_the_table_that_a_trigger_reads(fleet: Fleet) ->
         """CREATE TABLE note(id TEXT PRIMARY KEY, owner);
            CREATE TRIGGER copy AFTER INSERT ON t
            BEGIN REPLACE INTO note VALUES (new.v, 'ann'); END""",
+        """CREATE TABLE note(id TEXT PRIMARY KEY, owner);
+           CREATE TABLE inbox(id);
+           CREATE TRIGGER first AFTER INSERT ON t BEGIN REPLACE INTO inbox VALUES (new.v); END;
+           CREATE TRIGGER second AFTER INSERT ON inbox
+           BEGIN INSERT INTO note VALUES (new.id, 'ann'); END""",
     ],
-    ids=["table", "trigger"],
+    ids=["table", "trigger", "outer trigger"],
 )
 def test_replace_in_the_schema_fires_delete_triggers(fleet: Fleet, hidden: str) -> None:
     is_in_trigger = "TRIGGER" in hidden
