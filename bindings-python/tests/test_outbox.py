@@ -250,7 +250,8 @@ def test_the_rights_of_a_token_apply(fleet: Fleet) -> None:
             device.outbox.add(INSERT, [3])
         device.outbox.flush()
         [rejected] = device.outbox.rejected()
-        assert rejected.error and rejected.error.code == "FORBIDDEN_RIGHTS"
+        assert rejected.error
+        assert rejected.error.code == "FORBIDDEN_RIGHTS"
     with fleet.device(token=fleet.server.issue_token("phone", rights="write")) as device:
         device.outbox.apply_again(rejected.id)
         device.outbox.flush()
