@@ -220,7 +220,7 @@ pub struct WriteGroup {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OutboxCall {
-    #[prost(oneof = "outbox_call::Call", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "outbox_call::Call", tags = "1, 2, 3, 4, 5, 6")]
     pub call: ::core::option::Option<outbox_call::Call>,
 }
 /// Nested message and enum types in `OutboxCall`.
@@ -239,6 +239,9 @@ pub mod outbox_call {
         Dismiss(u64),
         #[prost(message, tag = "5")]
         Flush(super::Empty),
+        /// Answered with `outbox_added`, which has no results.
+        #[prost(uint64, tag = "6")]
+        ApplyAgain(u64),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

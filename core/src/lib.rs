@@ -76,7 +76,7 @@ pub use api::backup::{
     Backup, BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions,
     Upload,
 };
-pub use api::database::{Database, Outbox, OutboxWrite, TemporaryFeed};
+pub use api::database::{Database, Outbox, OutboxRow, OutboxWrite, TemporaryFeed};
 pub use api::feed::Feed;
 pub use api::http::console::Console;
 pub use api::lock::{Lock, LockHolder, LockOptions};

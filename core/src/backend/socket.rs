@@ -138,7 +138,7 @@ async fn outbox(
     call: outbox_call::Call,
     timeout: Option<Duration>,
 ) -> Result<Option<Body>> {
-    let has_effect = matches!(call, outbox_call::Call::Add(_));
+    let has_effect = matches!(call, outbox_call::Call::Add(_) | outbox_call::Call::ApplyAgain(_));
     let body = request::Body::Outbox(OutboxCall { call: Some(call) });
     if has_effect { node.call_once(body, timeout).await } else { node.ask(body, timeout).await }
 }

@@ -8,6 +8,7 @@ use std::time::UNIX_EPOCH;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::settings::ConnectionSettings;
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{
     Access, AttachedUse, Connection, Control, Digest, Limits, Observed, Outcome, Schema, Step,
@@ -39,6 +40,8 @@ pub(super) struct Record {
     is_offline: bool,
     /// The last SQL that has kept the rules of offline writes, and whether it chooses a hidden key.
     checked: Option<(String, bool)>,
+    /// The last write of a device, with its own settings and those with which it runs.
+    adapted: Option<(String, ConnectionSettings, ConnectionSettings)>,
 }
 
 struct Entry {
@@ -64,7 +67,7 @@ impl Record {
     pub(super) fn run(
         &mut self,
         connection: &mut Connection,
-        statement: Statement,
+        mut statement: Statement,
         access: &Access,
         limits: &Limits,
         sink: Sink<'_>,
@@ -89,6 +92,11 @@ impl Record {
         let is_offline_write = self.is_offline && (self.has_writes || access.writes_main());
         let hides_key =
             is_offline_write && self.check_offline(connection, &statement.sql, limits)?;
+        let own_settings = statement.settings;
+        if self.is_on_device && access.writes_main() {
+            statement.settings = self.settings_for_device(connection, &statement, limits)?;
+            connection.configure(statement.settings)?;
+        }
         let now = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
         let timestamp_us = now.as_micros() as i64;
         let seed = env::random::u64().unwrap_or_default();
@@ -108,6 +116,9 @@ impl Record {
                 sink.as_mut().map(|sink| sink as _),
             )
         });
+        if statement.settings != own_settings {
+            connection.configure(own_settings)?;
+        }
         if hides_key {
             connection.clear_last_insert_rowid();
             outcome = outcome.map(|outcome| Outcome { last_insert_rowid: 0, ..outcome });
@@ -155,6 +166,24 @@ impl Record {
         let hides_key = connection.check_offline_statement(sql, limits)?;
         self.checked = Some((sql.to_owned(), hides_key));
         Ok(hides_key)
+    }
+
+    /// The settings with which the leader will run `statement`, which must do the same here.
+    fn settings_for_device(
+        &mut self,
+        connection: &mut Connection,
+        statement: &Statement,
+        limits: &Limits,
+    ) -> Result<ConnectionSettings> {
+        let Statement { sql, settings: own, .. } = statement;
+        if let Some((_, _, settings)) =
+            self.adapted.as_ref().filter(|it| it.0 == *sql && it.1 == *own)
+        {
+            return Ok(*settings);
+        }
+        let settings = connection.settings_for_device(statement, self.is_offline, limits)?;
+        self.adapted = Some((sql.clone(), *own, settings));
+        Ok(settings)
     }
 
     /// Adds a statement of our own, which has run already and has no result to compare.

@@ -30,13 +30,65 @@ pub struct Write {
     /// The statements come from the HTTP API.
     #[prost(bool, tag = "4")]
     pub is_http: bool,
-    /// The other fields are those of an `OutboxRecord`. `requires` has only writes of the same request.
+    /// The other fields are those of an `OutboxRecord`.
     #[prost(message, optional, tag = "5")]
     pub clock: ::core::option::Option<Clock>,
     #[prost(message, repeated, tag = "6")]
     pub keys: ::prost::alloc::vec::Vec<InsertedKeys>,
+    /// Only from a device of 0.4, for a leader of 0.4. It has only writes of the same request.
     #[prost(message, repeated, tag = "7")]
     pub requires: ::prost::alloc::vec::Vec<Requirement>,
+    /// Outside the keys, a text or a BLOB of more than 16 bytes is replaced by a digest of 16.
+    #[prost(message, optional, tag = "8")]
+    pub changes: ::core::option::Option<RowChanges>,
+}
+/// The rows that a write has changed on its device. See `quorumlite_sqlite::RowChanges`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RowChanges {
+    #[prost(message, repeated, tag = "1")]
+    pub tables: ::prost::alloc::vec::Vec<ChangedTable>,
+    #[prost(message, repeated, tag = "2")]
+    pub rows: ::prost::alloc::vec::Vec<RowChange>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangedTable {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub columns: ::prost::alloc::vec::Vec<ChangedColumn>,
+    #[prost(bool, tag = "3")]
+    pub has_primary_key: bool,
+    #[prost(bool, tag = "4")]
+    pub last_update_wins: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangedColumn {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_key: bool,
+    #[prost(bool, tag = "3")]
+    pub is_addition: bool,
+    #[prost(bool, tag = "4")]
+    pub is_last_wins: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RowChange {
+    #[prost(uint32, tag = "1")]
+    pub statement: u32,
+    #[prost(uint32, tag = "2")]
+    pub table: u32,
+    /// Absent for an insert.
+    #[prost(message, optional, tag = "3")]
+    pub old: ::core::option::Option<RowValues>,
+    /// Absent for a delete.
+    #[prost(message, optional, tag = "4")]
+    pub new: ::core::option::Option<RowValues>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RowValues {
+    #[prost(message, repeated, tag = "1")]
+    pub values: ::prost::alloc::vec::Vec<::quorumlite_system::proto::Value>,
 }
 /// The time and the random numbers of statements that have no steps.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -47,7 +99,7 @@ pub struct Clock {
     #[prost(fixed64, tag = "2")]
     pub seed: u64,
 }
-/// The rows that a write has inserted into a table on its device.
+/// The rows that a write has inserted into a table on a device of 0.4.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InsertedKeys {
     #[prost(string, tag = "1")]
@@ -58,7 +110,7 @@ pub struct InsertedKeys {
     #[prost(fixed64, tag = "3")]
     pub hash: u64,
 }
-/// An earlier write of the same outbox, without which a write must not be applied.
+/// An earlier write of the same outbox, without which a write of 0.4 must not be applied.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Requirement {
     #[prost(uint64, tag = "1")]
@@ -486,24 +538,40 @@ pub struct OutboxRecord {
     /// The tables that it may change, in lower case. None are listed if it may change any.
     #[prost(string, repeated, tag = "9")]
     pub tables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What it has inserted on the device, into tables with an INTEGER PRIMARY KEY. This is not sent.
-    #[prost(message, repeated, tag = "10")]
-    pub rowids: ::prost::alloc::vec::Vec<Rowids>,
+    /// A device has these three, and sends the first. Version 0.4 had `keys` and `requires` instead.
+    #[prost(message, optional, tag = "11")]
+    pub changes: ::core::option::Option<RowChanges>,
+    #[prost(message, optional, tag = "12")]
+    pub footprint: ::core::option::Option<Footprint>,
+    /// The positions of the statements whose rows do not tell what they have done.
+    #[prost(uint32, repeated, tag = "13")]
+    pub opaque_statements: ::prost::alloc::vec::Vec<u32>,
+    /// The rejected write that this one applies again, or 0.
+    #[prost(uint64, tag = "14")]
+    pub replaces: u64,
+    /// Milliseconds since 1970, or 0.
+    #[prost(uint64, tag = "15")]
+    pub rejected_at_ms: u64,
+    /// For each row of `changes`, what the device has now, as `new`. This is never stored.
+    #[prost(message, repeated, tag = "16")]
+    pub found: ::prost::alloc::vec::Vec<RowChange>,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Rowids {
-    #[prost(string, tag = "1")]
-    pub table: ::prost::alloc::string::String,
-    /// In ascending order, with a gap between any two.
-    #[prost(message, repeated, tag = "2")]
-    pub ranges: ::prost::alloc::vec::Vec<RowidRange>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RowidRange {
-    #[prost(sint64, tag = "1")]
-    pub first: i64,
-    #[prost(sint64, tag = "2")]
-    pub last: i64,
+/// What makes a write depend on a rejected one. See `quorumlite_sqlite::Footprint`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Footprint {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub changed: ::prost::alloc::vec::Vec<u64>,
+    #[prost(fixed64, repeated, tag = "2")]
+    pub inserted: ::prost::alloc::vec::Vec<u64>,
+    #[prost(fixed64, repeated, tag = "3")]
+    pub added_to: ::prost::alloc::vec::Vec<u64>,
+    #[prost(fixed64, repeated, tag = "4")]
+    pub referred: ::prost::alloc::vec::Vec<u64>,
+    #[prost(bool, tag = "5")]
+    pub deletes: bool,
+    /// The pending writes that the device did not show when this one was added, in ascending order.
+    #[prost(uint64, repeated, tag = "6")]
+    pub unseen: ::prost::alloc::vec::Vec<u64>,
 }
 /// The pending writes that the cluster has decided, as far as a device has received that.
 #[derive(Clone, PartialEq, ::prost::Message)]

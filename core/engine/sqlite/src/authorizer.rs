@@ -15,6 +15,8 @@ pub(crate) const REQUEST_SAVEPOINT: &str = "quorumlite_request";
 
 /// The name of the table that lists the append-only tables, in its column `name`.
 pub(crate) const APPEND_ONLY_TABLE: &str = "quorumlite_append_only";
+/// The same for the columns in which the last write wins, each as `table.column`.
+pub(crate) const LAST_WINS_TABLE: &str = "quorumlite_last_wins";
 
 /// Their effect belongs to the transaction.
 const WRITING_PRAGMAS: &[&str] =
@@ -178,7 +180,8 @@ impl Action<'_> {
             // SQLite reports a change of its schema table when it connects a virtual table.
             ffi::SQLITE_UPDATE if self.first == "sqlite_master" => true,
             _ if self.changes_rows() => {
-                let own = [CONDITIONS_TABLE, APPEND_ONLY_TABLE, "quorumlite_migrations"];
+                let own =
+                    [CONDITIONS_TABLE, APPEND_ONLY_TABLE, LAST_WINS_TABLE, "quorumlite_migrations"];
                 !is_reserved && !is_one_of(self.first, &own)
             }
             ffi::SQLITE_PRAGMA => {

@@ -11,10 +11,11 @@ use quorumlite_base::statement::{ExecuteResult, Statement};
 use rusqlite::ffi;
 
 use crate::connection::{Connection, Limits, Outcome};
-use crate::deferred::{Deferred, RowLog, WrittenRows, failed_dependency};
+use crate::deferred::{Deferred, RowLog, WrittenRows};
 use crate::error::{convert, deferred_violation, locate};
 use crate::hooks::timed_out;
 use crate::policy::{Origin, Scope};
+use crate::row_changes::{Audit, Auditor, Recording};
 use crate::sql::{Pragma, Verb, after_blanks, reads_counters};
 use crate::step::Step;
 
@@ -34,18 +35,8 @@ pub struct Request<'a> {
     pub deadline: Instant,
     /// Present if it comes from an outbox.
     pub deferred: Option<&'a Deferred>,
-    pub requires: &'a [Requirement],
-}
-
-/// An earlier request of the same batch, without which a request fails.
-#[derive(Clone, Copy)]
-pub struct Requirement {
-    /// Its position in the batch.
-    pub position: usize,
-    /// Its ID in the outbox.
-    pub id: u64,
-    /// The bits that its [`Ran::changed_keys`] must not have.
-    pub keys: u64,
+    /// The name of its token, which is the result of `quorumlite_writer()` in a batch.
+    pub writer: Option<&'a str>,
 }
 
 /// What a request has done.
@@ -62,13 +53,19 @@ impl Ran {
 }
 
 impl Request<'_> {
-    /// Its error if one of the `earlier` requests has not done what it requires.
-    fn unmet_requirement(&self, earlier: &[Ran]) -> Option<Error> {
-        let is_met = |Requirement { position, keys, .. }: &Requirement| {
-            earlier[*position].result.is_ok() && earlier[*position].changed_keys & keys == 0
-        };
-        let unmet = self.requires.iter().find(|required| !is_met(required))?;
-        Some(failed_dependency(unmet.id))
+    /// Whether it comes from an outbox, and has not done what it did there. Only its device knows
+    /// which of its later writes may still run.
+    fn stops_outbox(&self, ran: &Ran) -> bool {
+        self.deferred.is_some() && (ran.result.is_err() || ran.changed_keys != 0)
+    }
+
+    /// What becomes of its rows, unless they are being recorded. `None` if it is an ordinary write
+    /// of a member.
+    fn audit(&self) -> Option<Audit<'_>> {
+        match self.deferred.and_then(|deferred| deferred.changes.as_ref()) {
+            Some(changes) => Some(Audit::Compare(changes)),
+            None => (self.origin == Origin::Device).then_some(Audit::None),
+        }
     }
 
     fn is_single_change(&self) -> bool {
@@ -98,8 +95,8 @@ impl Connection {
     /// current one. The transaction stays open, and the results, whose index is 0, hold only if it
     /// commits.
     ///
-    /// Requests without a result have had no effect, and belong in the next batch. If it must wait
-    /// before the first request, there is no result at all, and the lock is kept: meanwhile some
+    /// Requests without a result have had no effect, and belong in the next batch. A batch ends with a
+    /// write from an outbox that fails. If it must wait before the first request, there is no result at all, and the lock is kept: meanwhile some
     /// callers may have given up, and others arrived. The caller must choose the requests again at
     /// once, or roll back.
     ///
@@ -133,7 +130,9 @@ impl Connection {
             }
             let mut results = Vec::from_iter(first.clone().map(Ran::failed));
             let mut bytes = 0;
+            self.watching.forget_plans();
             while bytes < MAX_RESULT_BYTES
+                && !results.last().is_some_and(|ran| requests[results.len() - 1].stops_outbox(ran))
                 && let Some(request) = requests.get(results.len())
             {
                 running.store(results.len(), Ordering::Relaxed);
@@ -141,15 +140,16 @@ impl Connection {
                     results.push(Ran::failed(timed_out()));
                     continue;
                 }
-                if let Some(error) = request.unmet_requirement(&results) {
-                    results.push(Ran::failed(error));
-                    continue;
+                let audit = request.audit();
+                if audit.is_none() {
+                    self.end_watches().inspect_err(|_| _ = self.roll_back())?;
                 }
+                self.set_writer(request.writer);
                 // Most single statements succeed, and are faster without a savepoint.
                 let is_protected = uses_savepoints || !request.is_single_change();
                 let log = request.deferred.map(|deferred| RowLog::expecting(&deferred.keys));
                 self.hooks.row_log.replace(log);
-                let result = self.run_request(request, is_protected, cancel, &mut bytes);
+                let result = self.run_request(request, audit, is_protected, cancel, &mut bytes);
                 let changed_keys = self.hooks.row_log.take().map_or(0, |log| log.changed_keys());
                 let result = match result {
                     Ok(Err(error)) if is_local(&error) || cancel.ended() => Err(error),
@@ -175,25 +175,29 @@ impl Connection {
                 uses_savepoints = true;
                 continue 'again;
             }
+            self.end_watches().inspect_err(|_| _ = self.roll_back())?;
             return Ok(results);
         }
     }
 
     /// Runs `request` in a transaction of its own, and also returns the rows that it has written.
-    /// After a success the transaction stays open.
+    /// After a success the transaction stays open. Call [`Connection::drop_watches`] after the last.
     ///
     /// # Errors
     /// A failure of this node.
     pub fn run_alone(
         &mut self,
         request: &Request<'_>,
+        recording: Option<&mut Recording>,
         cancel: &Cancel,
     ) -> Result<(Ran, WrittenRows)> {
         self.run("BEGIN IMMEDIATE", &Limits::new(request.deadline, cancel))?;
         let mut log = RowLog::expecting(request.deferred.map_or(&[], |deferred| &deferred.keys));
         log.rows = Some(WrittenRows::default());
         self.hooks.row_log.replace(Some(log));
-        let result = self.run_request(request, false, cancel, &mut 0);
+        // Even a write without rows needs an auditor, which drops the watches before a definition.
+        let audit = recording.map(Audit::Record).or(request.audit()).or(Some(Audit::None));
+        let result = self.run_request(request, audit, false, cancel, &mut 0);
         let log = self.hooks.row_log.take().unwrap_or_default();
         if !matches!(result, Ok(Ok(_))) {
             self.roll_back()?;
@@ -209,9 +213,10 @@ impl Connection {
 
     /// Adds the size of the rows to `bytes`. The outer error leaves the transaction in an unknown
     /// state.
-    fn run_request(
+    fn run_request<'a>(
         &mut self,
-        request: &Request<'_>,
+        request: &'a Request<'a>,
+        audit: Option<Audit<'a>>,
         is_protected: bool,
         cancel: &Cancel,
         bytes: &mut usize,
@@ -228,7 +233,11 @@ impl Connection {
         }
         let mut limits =
             Limits { max_bytes: MAX_RESULT_BYTES, ..Limits::new(request.deadline, cancel) };
-        let mut result = self.run_statements(request, &mut limits);
+        let mut result = self.run_statements(request, audit, &mut limits);
+        if result.is_err() {
+            // It may have changed the schema first.
+            self.watching.forget_plans();
+        }
         *bytes += MAX_RESULT_BYTES - limits.max_bytes;
         if result.is_ok() && self.violates_deferred() {
             result = Err(deferred_violation());
@@ -258,30 +267,27 @@ impl Connection {
         self.trusted(|this| this.sqlite.prepare(sql).map(drop)).map_err(convert)
     }
 
-    fn run_statements(&mut self, request: &Request<'_>, limits: &mut Limits) -> Results {
-        let Request { statements, steps, origin, deferred, .. } = *request;
-        let clock = deferred.and_then(|deferred| deferred.clock);
+    fn run_statements<'a>(
+        &mut self,
+        request: &'a Request<'a>,
+        audit: Option<Audit<'a>>,
+        limits: &mut Limits,
+    ) -> Results {
+        let Request { statements, steps, origin, .. } = *request;
         self.set_policy(if steps.is_empty() { Scope::Batch } else { Scope::Replay }, origin);
+        let mut auditor = audit.map(|audit| Auditor::new(self, request, audit));
         let mut results = Vec::with_capacity(statements.len());
         let has_sql = statements.iter().any(|statement| !after_blanks(&statement.sql).is_empty());
         for (position, statement) in statements.iter().enumerate() {
-            self.configure(statement.settings)?;
-            let outcome = match steps.get(position) {
-                Some(step) => step.replay(self, position + 1, statement, limits)?,
-                None if has_sql
-                    && after_blanks(&statement.sql).is_empty()
-                    && statement.params.is_empty() =>
-                {
-                    Outcome::default()
-                }
-                None => {
-                    let mut execute = || self.execute(&statement.sql, &statement.params, limits);
-                    let outcome = match clock {
-                        Some(clock) => clock.during(position, execute),
-                        None => execute(),
-                    };
-                    outcome.map_err(|error| locate(error, position, statements.len()))?
-                }
+            let is_blank = has_sql
+                && steps.is_empty()
+                && after_blanks(&statement.sql).is_empty()
+                && statement.params.is_empty();
+            let execute = |this: &mut Connection| this.run_statement(request, position, limits);
+            let outcome = match &mut auditor {
+                _ if is_blank => Outcome::default(),
+                Some(auditor) => auditor.run(self, position, limits, execute)?,
+                None => self.configure(statement.settings).and_then(|()| execute(self))?,
             };
             // Short statements never reach the progress handler.
             if position % 64 == 63 && env::now() >= limits.deadline {
@@ -298,6 +304,24 @@ impl Connection {
             });
         }
         Ok(results)
+    }
+
+    fn run_statement(
+        &mut self,
+        request: &Request<'_>,
+        position: usize,
+        limits: &Limits,
+    ) -> Result<Outcome> {
+        let statement = &request.statements[position];
+        if let Some(step) = request.steps.get(position) {
+            return step.replay(self, position + 1, statement, limits);
+        }
+        let mut execute = || self.execute(&statement.sql, &statement.params, limits);
+        let outcome = match request.deferred.and_then(|deferred| deferred.clock) {
+            Some(clock) => clock.during(position, execute),
+            None => execute(),
+        };
+        outcome.map_err(|error| locate(error, position, request.statements.len()))
     }
 }
 

@@ -1,13 +1,14 @@
 //! [`Deferred`]: what lets a write from an outbox mean the same on its device and, perhaps days
 //! later, on the leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::c_int;
 use std::ops::Range;
 
-use quorumlite_base::error::{Error, ErrorCode};
 use quorumlite_vfs::with_recorded;
 use rusqlite::ffi;
+
+use crate::row_changes::RowChanges;
 
 /// The keys that a device gives to the pending rows of append-only tables. They sort last, name no
 /// row on the cluster, and are NULL in the results of the native API.
@@ -18,6 +19,9 @@ pub(crate) const PLACEHOLDERS: Range<i64> = 0x7fff_fffe_0000_0000..0x7fff_fffe_1
 pub struct Deferred {
     /// The statements of a transaction have their own, in their steps.
     pub clock: Option<Clock>,
+    /// Only a device records them, since version 0.5.
+    pub changes: Option<RowChanges>,
+    /// What version 0.4 has recorded instead.
     pub keys: Vec<InsertedKeys>,
 }
 
@@ -39,13 +43,13 @@ pub struct InsertedKeys {
     pub hash: u64,
 }
 
-/// The rowids that a write has changed, by table. SQLite does not report a table without rowids,
+/// What a write and its triggers have changed. SQLite does not report a table without rowids,
 /// the rows that REPLACE deletes, or a DELETE of all rows (<https://www.sqlite.org/c3ref/update_hook.html>).
 #[derive(Debug, Default)]
 pub struct WrittenRows {
-    pub inserted: BTreeMap<String, Vec<i64>>,
-    /// Those that it has updated or deleted.
-    pub changed: BTreeMap<String, Vec<i64>>,
+    pub tables: BTreeSet<String>,
+    /// The new rowids, by table.
+    pub(crate) inserted: BTreeMap<String, Vec<i64>>,
 }
 
 /// Follows the rows of one write.
@@ -70,19 +74,13 @@ impl InsertedKeys {
     /// The most [`Deferred::keys`], because two bits stand for each.
     pub const MAX_COUNT: usize = u64::BITS as usize / 2;
 
-    pub fn of(table: &str, rowids: &[i64]) -> InsertedKeys {
-        let mut keys = InsertedKeys { table: table.to_owned(), ..InsertedKeys::default() };
-        rowids.iter().for_each(|rowid| keys.add(*rowid));
-        keys
-    }
-
     /// The bit which says that the table at `position` has got other rowids.
-    pub fn rowids_bit(position: usize) -> u64 {
+    fn rowids_bit(position: usize) -> u64 {
         1 << (2 * position)
     }
 
     /// The bit which says that it has got another number of rows.
-    pub fn count_bit(position: usize) -> u64 {
+    fn count_bit(position: usize) -> u64 {
         2 << (2 * position)
     }
 
@@ -95,7 +93,8 @@ impl InsertedKeys {
 
 impl RowLog {
     pub(crate) fn expecting(keys: &[InsertedKeys]) -> RowLog {
-        let keys = keys.iter().map(|keys| (keys.clone(), InsertedKeys::of(&keys.table, &[])));
+        let none = |keys: &InsertedKeys| InsertedKeys { count: 0, hash: 0, ..keys.clone() };
+        let keys = keys.iter().map(|keys| (keys.clone(), none(keys)));
         RowLog { keys: keys.collect(), rows: None }
     }
 
@@ -105,10 +104,13 @@ impl RowLog {
             found.add(rowid);
         }
         let Some(rows) = &mut self.rows else { return };
-        let tables = if is_insert { &mut rows.inserted } else { &mut rows.changed };
-        match tables.get_mut(table) {
+        if !rows.tables.contains(table) {
+            rows.tables.insert(table.to_owned());
+        }
+        match rows.inserted.get_mut(table) {
+            _ if !is_insert => {}
             Some(rowids) => rowids.push(rowid),
-            None => _ = tables.insert(table.to_owned(), vec![rowid]),
+            None => _ = rows.inserted.insert(table.to_owned(), vec![rowid]),
         }
     }
 
@@ -125,14 +127,4 @@ impl RowLog {
         }
         bits
     }
-}
-
-/// The error of a write that may depend on the failed write `id` of the same outbox.
-pub fn failed_dependency(id: u64) -> Error {
-    let message = format!(
-        "this write may use a row that write {id} inserts, so it could reach somebody else's row: \
-         that write is among the rejected ones, or else its rows have got other keys. This one was \
-         not applied: check the data, and write again"
-    );
-    Error::new(ErrorCode::OutboxDependency, message).with_retryable(false)
 }

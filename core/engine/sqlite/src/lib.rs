@@ -36,6 +36,7 @@ mod policy;
 mod pool;
 mod prepared;
 mod program;
+mod row_changes;
 mod settings;
 #[cfg(unix)]
 mod spare_stack;
@@ -47,13 +48,13 @@ mod user_defined;
 
 pub use access::{Access, Control};
 pub use admission::{Deadline, DescriptorPermit, Patience, Permit, Turn, Turns};
-pub use batch::{Ran, Request, Requirement};
+pub use batch::{Ran, Request};
 pub use connection::{
     AttachedUse, Connection, Cursor, INLINE_TIMEOUT, Limits, MAX_INLINE_BYTES, MAX_RESULT_BYTES,
     Outcome, initialize,
 };
 pub use copy::with_sequences;
-pub use deferred::{Clock, Deferred, InsertedKeys, WrittenRows, failed_dependency};
+pub use deferred::{Clock, Deferred, InsertedKeys, WrittenRows};
 pub use error::{database_locked, deferred_violation, locate, sqlite_error, write_in_query};
 pub use hooks::timed_out;
 pub use inspect::{ColumnInfo, Schema, StatementInfo, integrity_check, quick_check};
@@ -62,6 +63,9 @@ pub use plain_file::prepare_plain_file;
 pub use policy::{Origin, Scope};
 pub use pool::{Pool, Pooled, Read};
 pub use program::Length;
+pub use row_changes::{
+    ChangedTable, Column, Footprint, MAX_CHANGED_ROWS, Reapplied, Recording, RowChange, RowChanges,
+};
 pub use settings::sqlite_defaults;
 pub use sql::*;
 pub use stack::with_stack;

@@ -21,6 +21,9 @@ pub const COMMON_FEATURE_VERSION: u32 = 2;
 pub const LOSSY_FEEDS_FEATURE_VERSION: u32 = 3;
 /// From this feature version on, every member stores the writer in the records of feeds.
 pub(crate) const FEED_WRITER_FEATURE_VERSION: u32 = 3;
+/// From this feature version on, every leader compares the rows of a write from an outbox, and runs
+/// no later write of its request if it is rejected.
+pub const CONFLICTS_FEATURE_VERSION: u32 = 3;
 /// From this feature version on, the name of a revoked token keeps its device and its outboxes.
 pub(crate) const REISSUE_FEATURE_VERSION: u32 = 3;
 /// From this feature version on, a token can be updated, and can have databases that it only reads.

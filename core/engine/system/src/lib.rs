@@ -43,8 +43,8 @@ mod writer;
 pub use check::{catalog_of, check_database, verify_image};
 pub use database::Database;
 pub use feature_versions::{
-    COMMON_FEATURE_VERSION, FIRST_FEATURE_VERSION, FeatureVersions, LOSSY_FEEDS_FEATURE_VERSION,
-    SIGHTINGS_FEATURE_VERSION, TOKEN_RIGHTS_FEATURE_VERSION,
+    COMMON_FEATURE_VERSION, CONFLICTS_FEATURE_VERSION, FIRST_FEATURE_VERSION, FeatureVersions,
+    LOSSY_FEEDS_FEATURE_VERSION, SIGHTINGS_FEATURE_VERSION, TOKEN_RIGHTS_FEATURE_VERSION,
 };
 pub use health::{Condition, Health};
 pub use image::Image;

@@ -94,16 +94,6 @@ impl<'a> Lookups<'a> {
         Ok(refusal.map_or(Lookup::New, Lookup::Fails))
     }
 
-    /// The stored result of a write from an outbox, if it has one.
-    ///
-    /// # Errors
-    /// As [`Lookups::add`].
-    pub fn outbox_result(&self, write: OutboxPosition) -> Result<Option<CommandResult>> {
-        let write = OutboxPosition { previous: 0, ..write };
-        let answer = write.answer(&self.system.0.rows, (write.device, 0), None);
-        answer.map_err(|error| self.system.fail(error))
-    }
-
     /// The outcome that a write from the outbox of `device` has got while its token allowed it.
     fn earlier_result(&self, receipt: &Receipt, device: u64) -> Result<Option<CommandResult>> {
         let Some(write) = receipt.outbox else { return Ok(None) };

@@ -10,7 +10,7 @@ mod writes;
 
 use std::sync::Arc;
 
-pub use outbox::{Outbox, OutboxWrite};
+pub use outbox::{Outbox, OutboxRow, OutboxWrite};
 use quorumlite_base::sync::Mutex;
 pub use temporary_feed::TemporaryFeed;
 use tokio::sync::oneshot;

@@ -5,7 +5,8 @@ use std::time::Duration;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{Params, Statement};
-use quorumlite_cluster::codec::statement_from_proto;
+use quorumlite_base::value::Value;
+use quorumlite_cluster::codec::{changes_from_proto, row_from_proto, statement_from_proto};
 use quorumlite_cluster::proto::OutboxRecord;
 use tokio::sync::oneshot;
 
@@ -47,6 +48,34 @@ pub struct OutboxWrite {
     pub statements: Vec<Statement>,
     /// Why the write was rejected, if it was.
     pub error: Option<Error>,
+    /// When it was added, in milliseconds since 1970 by this node's clock. It is 0 if version 0.3
+    /// has stored it.
+    pub added_at_ms: u64,
+    /// When this node has learnt of its rejection, in the same unit.
+    pub rejected_at_ms: Option<u64>,
+    /// The rows that a rejected write has changed on its device, in their order. A pending write has
+    /// none, and neither has one that a member or version 0.4 has stored.
+    pub rows: Vec<OutboxRow>,
+}
+
+/// What one statement of a rejected write has done to one row (`docs/concepts/conflicts.md`). Each
+/// list of values has one for each of the `columns`.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct OutboxRow {
+    /// The name of its table.
+    pub table: String,
+    /// For a plain UPDATE, the key and the assigned ones. Otherwise all that are not generated.
+    pub columns: Vec<String>,
+    /// The columns that identify the row.
+    pub key: Vec<String>,
+    /// The values before the statement, or `None` if it has inserted the row.
+    pub seen: Option<Vec<Value>>,
+    /// The values after it, or `None` if it has deleted the row.
+    pub wanted: Option<Vec<Value>>,
+    /// The confirmed values on this device now, or `None` if no row has that key. A column that no
+    /// longer exists is NULL.
+    pub found: Option<Vec<Value>>,
 }
 
 impl Outbox {
@@ -131,6 +160,19 @@ impl Outbox {
         self.call(Call::Dismiss(id), None).await.map(drop)
     }
 
+    /// Replaces the rejected write `id` by a pending one, and returns the ID of that.
+    ///
+    /// The new write sets only the columns that the old one has changed, whatever they have now, and
+    /// repeats an addition. It inserts or overwrites the inserted rows, and deletes the deleted
+    /// ones. A write without [rows](OutboxWrite::rows) runs its statements again.
+    ///
+    /// # Errors
+    /// As [`Outbox::add`], and `Conflict` (`OUTBOX_CONFLICT`) if an updated row is gone. The write
+    /// then stays rejected. `Config` (`CONFIG_INVALID`) if no rejected write has this ID.
+    pub async fn apply_again(&self, id: u64) -> Result<u64> {
+        Ok(body_of!(OutboxAdded, self.call(Call::ApplyAgain(id), None).await?)?.id)
+    }
+
     /// Waits until every write that is pending now has been applied or rejected. Look at
     /// [`Outbox::rejected`] afterwards.
     ///
@@ -142,17 +184,42 @@ impl Outbox {
 
     async fn list(&self, call: Call) -> Result<Vec<OutboxWrite>> {
         let list = body_of!(OutboxRecords, self.call(call, None).await?)?;
-        let convert = |record: OutboxRecord| {
-            let id = record.id();
-            let statements = record.statements.into_iter().map(statement_from_proto);
-            let statements = statements.collect::<Result<_>>()?;
-            let error = record.error.map(Error::from);
-            Ok(OutboxWrite { id, database: record.database, statements, error })
-        };
-        list.records.into_iter().map(convert).collect()
+        list.records.into_iter().map(write_of).collect()
     }
 
     async fn call(&self, call: Call, timeout: Option<Duration>) -> Result<Option<Body>> {
         self.database.backend.ask(Request::Outbox(call, timeout)).await
     }
+}
+
+fn write_of(record: OutboxRecord) -> Result<OutboxWrite> {
+    let id = record.id();
+    let added_at_ms = record.added_at_ms();
+    let OutboxRecord { database, statements, error, rejected_at_ms, changes, found, .. } = record;
+    let changes = changes_from_proto(changes.unwrap_or_default())?;
+    let mut found = found.into_iter().map(|row| row.new.map(row_from_proto));
+    let mut rows = Vec::with_capacity(changes.rows.len());
+    for row in changes.rows {
+        let table = &changes.tables[row.table];
+        let key = table.columns.iter().filter(|column| column.is_key);
+        rows.push(OutboxRow {
+            table: table.name.clone(),
+            columns: table.columns.iter().map(|column| column.name.clone()).collect(),
+            key: key.map(|column| column.name.clone()).collect(),
+            seen: row.old,
+            wanted: row.new,
+            found: found.next().flatten(),
+        });
+    }
+    // Those of a virtual table were only counted.
+    rows.retain(|row| !row.columns.is_empty());
+    Ok(OutboxWrite {
+        id,
+        database,
+        statements: statements.into_iter().map(statement_from_proto).collect::<Result<_>>()?,
+        error: error.map(Error::from),
+        added_at_ms,
+        rejected_at_ms: (rejected_at_ms != 0).then_some(rejected_at_ms),
+        rows,
+    })
 }

@@ -19,7 +19,7 @@ pub(super) async fn answer(
 ) -> Result<Option<Body>> {
     let list = |records| Some(Body::OutboxRecords(OutboxRecords { records }));
     match call {
-        Call::Add(_) if backend.sql().fence.is_some() => Err(Error::invalid(
+        Call::Add(_) | Call::ApplyAgain(_) if backend.sql().fence.is_some() => Err(Error::invalid(
             "the one active instance of `quorumlite run` cannot use the outbox, which would send \
              its writes after it has been replaced: write directly, or use --instances all",
         )),
@@ -27,6 +27,11 @@ pub(super) async fn answer(
             let (id, results) = node.add_to_outbox(record, timeout).await?;
             let results = Some(codec::results_to_proto(&results));
             Ok(Some(Body::OutboxAdded(OutboxAdded { id, results })))
+        }
+        Call::ApplyAgain(id) => {
+            let _in_flight = node.handle().writes.token();
+            let id = node.core()?.outbox.apply_again(id, node.handle().timeout(timeout)).await?;
+            Ok(Some(Body::OutboxAdded(OutboxAdded { id, results: None })))
         }
         Call::Pending(_) => node.core()?.outbox.list(false).await.map(list),
         Call::Rejected(_) => node.core()?.outbox.list(true).await.map(list),

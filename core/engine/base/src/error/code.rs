@@ -103,11 +103,17 @@ error_codes! {
         /// `docs/concepts/devices.md#the-outbox`.
         OutboxMaybeApplied = "OUTBOX_MAYBE_APPLIED",
 
-        /// This write in the outbox may use a row that an earlier one inserts, and that write was
-        /// rejected or its row has got another key. It could have reached somebody else's row.
+        /// This write in the outbox would not do on the cluster what it did on its device, because
+        /// somebody else has changed the rows.
         ///
-        /// Check the data, and write again if necessary. See
-        /// `docs/concepts/devices.md`.
+        /// Show its rows to the user, then call `apply_again` or `dismiss`. See
+        /// `docs/concepts/conflicts.md`.
+        OutboxConflict = "OUTBOX_CONFLICT",
+
+        /// This write in the outbox depends on an earlier one that is rejected.
+        ///
+        /// Settle that one first, then call `apply_again` or `dismiss`. See
+        /// `docs/concepts/conflicts.md#dependent-writes`.
         OutboxDependency = "OUTBOX_DEPENDENCY",
 
         /// A write in the outbox reached the log before the previous one had an outcome.

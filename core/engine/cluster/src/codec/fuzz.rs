@@ -58,6 +58,16 @@ fn write(random: &mut Random) -> proto::Write {
         clock: Some(proto::Clock { timestamp_us: number(random) as i64, seed: number(random) }),
         keys: vec![proto::InsertedKeys::default(); random.below(3)],
         requires: vec![proto::Requirement { sequence: number(random), keys: number(random) }],
+        changes: Some(changes(random)),
+    }
+}
+
+fn changes(random: &mut Random) -> proto::RowChanges {
+    let new = codec::row_to_proto(&values(random));
+    let columns = vec![proto::ChangedColumn::default(); new.values.len()];
+    proto::RowChanges {
+        tables: vec![proto::ChangedTable { columns, ..Default::default() }],
+        rows: vec![proto::RowChange { new: Some(new), ..Default::default() }],
     }
 }
 

@@ -3,7 +3,7 @@
 use quorumlite_base::error::Result;
 use quorumlite_sqlite::{Clock, Deferred, InsertedKeys, Observed, Step};
 
-use super::malformed;
+use super::{changes_from_proto, malformed};
 use crate::proto;
 
 pub fn step_to_proto(step: &Step) -> proto::Step {
@@ -50,11 +50,13 @@ pub(crate) fn deferred_to_proto(
 pub(crate) fn deferred_from_proto(
     clock: Option<proto::Clock>,
     keys: Vec<proto::InsertedKeys>,
+    changes: Option<proto::RowChanges>,
 ) -> Result<Deferred> {
     if keys.len() > InsertedKeys::MAX_COUNT {
         return Err(malformed("a write"));
     }
     let clock = clock.map(|proto::Clock { timestamp_us, seed }| Clock { timestamp_us, seed });
     let convert = |proto::InsertedKeys { table, count, hash }| InsertedKeys { table, count, hash };
-    Ok(Deferred { clock, keys: keys.into_iter().map(convert).collect() })
+    let changes = changes.map(changes_from_proto).transpose()?;
+    Ok(Deferred { clock, changes, keys: keys.into_iter().map(convert).collect() })
 }

@@ -9,6 +9,7 @@ use prost::Message;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::token::Device;
 use quorumlite_pages::proto::FetchRequest;
+use quorumlite_sqlite::MAX_CHANGED_ROWS;
 use quorumlite_system::proto::{self as system, Command, Receipt, RequestId};
 use quorumlite_system::tokens::StoredToken;
 use quorumlite_system::{Action, Key};
@@ -16,10 +17,10 @@ use quorumlite_system::{Action, Key};
 use crate::codec::{decode, encode, malformed};
 use crate::identity::scoped_id;
 use crate::proto::{self, Method};
-use crate::writes::{MAX_COMMAND_BYTES, MAX_STATEMENTS, not_applied};
+use crate::writes::{MAX_CHANGES_BYTES, MAX_COMMAND_BYTES, MAX_STATEMENTS, not_applied};
 
 /// Above any request of this library.
-const MAX_BYTES: usize = MAX_COMMAND_BYTES + MAX_COMMAND_BYTES / 2;
+const MAX_BYTES: usize = MAX_COMMAND_BYTES + MAX_CHANGES_BYTES + (2 << 20);
 const MAX_READ_BYTES: usize = 64 << 10;
 /// The longest time for which the statements of a device may keep other writers waiting.
 const MAX_RUN_MS: u64 = 10_000;
@@ -136,7 +137,8 @@ fn is_from_outbox(write: &proto::Write) -> bool {
 
 /// Marks `write` as the device's, so that the leader restricts its statements and checks its token.
 fn stamp(device: &Device, write: proto::Write, on_client: OnClient<'_>) -> Result<proto::Write> {
-    let proto::Write { receipt, statements, steps, is_http: _, clock, keys, requires } = write;
+    let proto::Write { receipt, statements, steps, is_http: _, clock, keys, requires, changes } =
+        write;
     let Receipt { id, key, outbox, device: _, fence: _, outcome: _, is_error: _, changed_keys: _ } =
         receipt.unwrap_or_default();
     let mut times =
@@ -154,7 +156,7 @@ fn stamp(device: &Device, write: proto::Write, on_client: OnClient<'_>) -> Resul
     let key_hash = device.key_hash.to_vec();
     let device = Some(system::Device { id: device.id, name, key_hash });
     let receipt = Some(Receipt { id, key, outbox, device, ..Receipt::default() });
-    Ok(proto::Write { receipt, statements, steps, is_http: false, clock, keys, requires })
+    Ok(proto::Write { receipt, statements, steps, is_http: false, clock, keys, requires, changes })
 }
 
 /// The request ID that the cluster uses in place of `id`.
@@ -185,11 +187,22 @@ fn decode_writes(body: Bytes) -> Result<proto::ExecuteRequest> {
         keys: Vec<()>,
         #[prost(message, repeated, tag = "7")]
         requires: Vec<()>,
+        #[prost(message, required, tag = "8")]
+        changes: Changes,
+    }
+    #[derive(Message)]
+    struct Changes {
+        #[prost(message, repeated, tag = "1")]
+        tables: Vec<()>,
+        #[prost(message, repeated, tag = "2")]
+        rows: Vec<()>,
     }
     let Writes(writes) = decode(body.clone(), "a write")?;
-    let Merged(Parts { statements, steps, keys, requires }) = decode(body.clone(), "a write")?;
+    let Merged(Parts { statements, steps, keys, requires, changes }) =
+        decode(body.clone(), "a write")?;
     let parts: usize = [writes, statements, steps, keys, requires].iter().map(Vec::len).sum();
-    if body.len() > MAX_BYTES || parts > 4 * MAX_STATEMENTS {
+    let rows = changes.tables.len().max(changes.rows.len());
+    if body.len() > MAX_BYTES || parts > 4 * MAX_STATEMENTS || rows > MAX_CHANGED_ROWS {
         return Err(denied("a write of this size"));
     }
     decode(body, "a write")

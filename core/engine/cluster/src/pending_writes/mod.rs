@@ -2,7 +2,7 @@
 //! sender is in `devices`.
 //!
 //! Each write is a file in the [`store`]. On a device, a new write first runs on a [`view`] of its
-//! database, which finds its mistakes and its [`dependencies`], and gives it its results. The pages
+//! database, which finds its mistakes, records its rows and gives it its results. The pages
 //! of that view are an overlay for the connections of all processes. A commit outdates the view, and
 //! the next read or write has it computed again. A member can only [`check`] a write.
 //!
@@ -16,13 +16,10 @@
 mod backlog;
 mod changes;
 mod check;
-mod dependencies;
-mod inserted_rows;
-mod mentions;
 mod refusal;
-mod rowids;
+mod rejected;
+mod rejections;
 mod store;
-mod table_keys;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,16 +140,28 @@ impl PendingWrites {
     ) -> Result<(u64, Vec<ExecuteResult>)> {
         let deadline = env::now() + timeout;
         self.with_locked(self.lock_until(deadline).await?, move |this, state| {
-            let results = if this.decided.is_some() {
-                this.add_on_device(state, &mut record, timeout)?
-            } else {
-                this.add_on_member(state, &mut record)?;
-                Vec::new()
-            };
-            this.report(format!("write {} was added to the outbox", record.id()));
+            let results = this.add_record(state, &mut record, timeout, &|_| Ok(()))?;
             Ok((record.id(), results))
         })
         .await
+    }
+
+    /// A device stores `record` only if its results pass the `check`.
+    fn add_record(
+        &self,
+        state: &mut State,
+        record: &mut OutboxRecord,
+        timeout: Duration,
+        check: &dyn Fn(&[ExecuteResult]) -> Result<()>,
+    ) -> Result<Vec<ExecuteResult>> {
+        let results = if self.decided.is_some() {
+            self.add_on_device(state, record, timeout, check)?
+        } else {
+            self.add_on_member(state, record)?;
+            Vec::new()
+        };
+        self.report(format!("write {} was added to the outbox", record.id()));
+        Ok(results)
     }
 
     fn add_on_member(&self, state: &mut State, record: &mut OutboxRecord) -> Result<()> {
@@ -169,18 +178,20 @@ impl PendingWrites {
         state: &mut State,
         record: &mut OutboxRecord,
         timeout: Duration,
+        check: &dyn Fn(&[ExecuteResult]) -> Result<()>,
     ) -> Result<Vec<ExecuteResult>> {
         self.check_refusal(state)?;
         let database = record.database.clone();
         let mut draft = self.begin_draft(state, &database)?;
         self.complete(&mut draft, state, &database)?;
         let device = self.replica.identity.token().map_or(0, |token| token.device_id);
-        let stored = draft.try_new(record, timeout)?.and_then(|trial| {
+        let stored = draft.try_new(record, timeout)?.and_then(|results| {
+            check(&results)?;
             state.store.add(device, record)?;
-            Ok(trial)
+            Ok(results)
         });
-        let trial = match stored {
-            Ok(trial) => trial,
+        let results = match stored {
+            Ok(results) => results,
             Err(error) => {
                 if draft.roll_back().is_ok() {
                     self.publish(state, &database, draft.finish());
@@ -192,11 +203,11 @@ impl PendingWrites {
             decided.track(&database, record.position.unwrap_or_default());
         }
         // The write is safe in any case. Without a view, the next read tries again.
-        let view = draft.commit(record, &trial).ok().and_then(|()| draft.finish());
+        let view = draft.commit().ok().and_then(|()| draft.finish());
         self.publish(state, &database, view);
         let version = self.announce(state);
         self.changes.send_modify(|changes| changes.add(&database, &record.tables, version));
-        Ok(trial.results)
+        Ok(results)
     }
 
     /// Keeps the [`Refusal`] up to date for as long as it runs.
@@ -277,7 +288,7 @@ impl PendingWrites {
         let Some(decided) = self.decided.as_ref().filter(|_| draft.is_new) else { return Ok(()) };
         for id in state.store.pending_of(database) {
             let record = state.store.read(id, WriteState::Pending)?;
-            draft.replay(&record, decided)?;
+            draft.replay(record, decided)?;
         }
         Ok(())
     }
@@ -314,7 +325,8 @@ impl PendingWrites {
     pub(crate) async fn settle(self: &Arc<Self>, answered: Vec<Answered>) -> Result<()> {
         self.with_state(move |this, state| {
             let mut databases = BTreeSet::new();
-            let rejected = state.store.settle(&answered, |id, database| {
+            let applied = answered.iter().filter(|write| write.record.error.is_none()).count();
+            let rejected = state.store.settle(answered, |id, database| {
                 if let Some(decided) = &this.decided {
                     decided.forget(id);
                     databases.insert(database.to_owned());
@@ -325,7 +337,6 @@ impl PendingWrites {
             if rejected > 0 {
                 tracing::warn!(rejected, "the cluster rejected writes from the outbox");
             }
-            let applied = answered.iter().filter(|write| write.record.error.is_none()).count();
             this.report(format!("outbox writes: {applied} applied, {rejected} rejected"));
             Ok(())
         })
@@ -343,9 +354,9 @@ impl PendingWrites {
         }
     }
 
-    /// The writes in `wanted`, oldest first.
-    pub(crate) async fn list(self: &Arc<Self>, wanted: WriteState) -> Result<Vec<OutboxRecord>> {
-        self.with_state(move |_, state| state.store.list(wanted)).await
+    /// The pending writes, oldest first, without their rows.
+    pub(crate) async fn pending(self: &Arc<Self>) -> Result<Vec<OutboxRecord>> {
+        self.with_state(|_, state| state.store.list(WriteState::Pending)).await
     }
 
     /// The numbers of pending and of rejected writes.

@@ -11,12 +11,13 @@ use prost::Message;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::random::random_u64;
-use quorumlite_sqlite::{failed_dependency, is_definition};
+use quorumlite_sqlite::is_definition;
 use quorumlite_system::EPOCH_LEN;
 use quorumlite_system::proto::OutboxPosition;
 
+use super::rejections::{Rejections, failed_dependency, unknown_dependency};
 use crate::directory::outbox_files::{OutboxFiles, WriteState};
-use crate::proto::{OutboxRecord, Requirement};
+use crate::proto::{Footprint, OutboxRecord, Requirement};
 use crate::replica::decided_writes::Outcome;
 
 /// Holds the position before the first write of the newest epoch.
@@ -37,7 +38,9 @@ pub(super) struct Store {
 /// What is in memory of a pending write.
 struct Summary {
     database: String,
+    footprint: Option<Footprint>,
     requires: Vec<Requirement>,
+    replaces: u64,
     changes_schema: bool,
 }
 
@@ -64,7 +67,7 @@ impl Store {
             }
             let record = store.read(id, WriteState::Pending)?;
             on_pending(&record);
-            store.pending.insert(id, Summary::of(&record));
+            store.insert(&record);
         }
         Ok(store)
     }
@@ -87,9 +90,16 @@ impl Store {
             .inspect_err(|_| _ = self.files.remove(&name))
             // The removal is not synced, so the write may be sent after a restart.
             .map_err(Error::after_changes)?;
-        self.pending.insert(id, Summary::of(record));
+        self.insert(record);
         self.last = record.position;
         Ok(())
+    }
+
+    /// The file of a pending write also stands for the dismissal of the one that it replaces, so
+    /// that a crash cannot leave both. [`Store::remove`] deletes the other file first.
+    fn insert(&mut self, record: &OutboxRecord) {
+        self.pending.insert(record.id(), Summary::of(record));
+        self.rejected.remove(&record.replaces);
     }
 
     /// Reserves the sequence numbers of a new epoch, and returns the position before them.
@@ -100,10 +110,9 @@ impl Store {
         let used = self.last_pending().max(self.rejected.last().copied()).unwrap_or(0);
         let before = before.filter(|_| !new_outbox);
         // The clock puts the epochs of a restored directory after those of its original.
-        let now = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
         let position = OutboxPosition {
             outbox: before.map_or_else(random_u64, |before| Ok(before.outbox))?,
-            epoch_ms: before.map_or(0, |before| before.epoch_ms + 1).max(now.as_millis() as u64),
+            epoch_ms: before.map_or(0, |before| before.epoch_ms + 1).max(now_ms()),
             epoch_nonce: random_u64()?,
             sequence: reserved.max(used.next_multiple_of(EPOCH_LEN)),
             ..OutboxPosition::default()
@@ -139,8 +148,13 @@ impl Store {
         self.pending.values().any(|write| write.changes_schema && write.database == database)
     }
 
+    /// Only rejected writes have their rows.
     pub(super) fn list(&self, state: WriteState) -> Result<Vec<OutboxRecord>> {
-        let read = |id: &u64| self.read(*id, state);
+        let read = |id: &u64| {
+            let record = self.read(*id, state)?;
+            let changes = record.changes.filter(|_| state == WriteState::Rejected);
+            Ok(OutboxRecord { changes, footprint: None, ..record })
+        };
         match state {
             WriteState::Pending => self.pending.keys().map(read).collect(),
             WriteState::Rejected => self.rejected.iter().map(read).collect(),
@@ -167,12 +181,12 @@ impl Store {
         Ok(group)
     }
 
-    /// Removes the `answered` writes, and the later ones that required more of them. Keeps those
+    /// Removes the `answered` writes, and the later ones that depend on a failure. Keeps those
     /// with an error as rejected. Passes the ID and the database of each to `on_removed`, and returns
     /// how many were rejected.
     pub(super) fn settle(
         &mut self,
-        answered: &[Answered],
+        answered: Vec<Answered>,
         mut on_removed: impl FnMut(u64, &str),
     ) -> Result<usize> {
         let mut errors = answered.iter().filter_map(Answered::error);
@@ -183,9 +197,9 @@ impl Store {
         }
         let before = self.rejected.len();
         // In this order, so that after a crash no write is pending without the cause of its failure.
-        for (id, error) in self.failed_dependents(answered).into_iter().rev() {
+        for (id, error) in self.failed_dependents(&answered).into_iter().rev() {
             let record = self.read(id, WriteState::Pending)?;
-            self.remove(&OutboxRecord { error: Some((&error).into()), ..record }, &mut on_removed)?;
+            self.remove(OutboxRecord { error: Some((&error).into()), ..record }, &mut on_removed)?;
         }
         for Answered { record, .. } in answered {
             self.remove(record, &mut on_removed)?;
@@ -194,38 +208,53 @@ impl Store {
         Ok(self.rejected.len() - before)
     }
 
-    /// The pending writes after `answered` that must not be sent, with their errors.
+    /// The pending writes after `answered`, which are all of one database, that must not be sent.
+    /// Each has its error.
     fn failed_dependents(&self, answered: &[Answered]) -> Vec<(u64, Error)> {
-        // The outcome of each write, and whether it may have been applied in spite of its error.
-        let mut outcomes = BTreeMap::new();
+        let mut rejections = Rejections::default();
+        // The writes that may have been applied in spite of their errors.
+        let mut unknown = BTreeSet::new();
         for write in answered {
+            let id = write.record.id();
+            let error = write.error();
             let applied = Outcome::Applied { changed_keys: write.changed_keys };
-            let is_unknown = |error: &Error| {
-                error.maybe_applied() || error.code() == ErrorCode::OutboxMaybeApplied
-            };
-            let rejected = write.error().map(|error| (Outcome::Rejected, is_unknown(&error)));
-            outcomes.insert(write.record.id(), rejected.unwrap_or((applied, false)));
+            let outcome = if error.is_some() { Outcome::Rejected } else { applied };
+            let footprint = self.pending.get(&id).and_then(|write| write.footprint.as_ref());
+            rejections.add(id, footprint, outcome, error.as_ref());
+            if error
+                .is_some_and(|it| it.maybe_applied() || it.code() == ErrorCode::OutboxMaybeApplied)
+            {
+                unknown.insert(id);
+            }
         }
-        let last = answered.last().map_or(0, |last| last.record.id());
         let mut failed = Vec::new();
-        for (id, write) in self.pending.range(last + 1..) {
-            let cause = write.requires.iter().find_map(|required| {
-                let (outcome, is_unknown) = *outcomes.get(&required.sequence)?;
-                (!outcome.meets(required)).then_some((required.sequence, is_unknown))
-            });
-            let Some((cause, is_unknown)) = cause else { continue };
-            outcomes.insert(*id, (Outcome::Rejected, is_unknown));
-            let error =
-                if is_unknown { unknown_dependency(cause) } else { failed_dependency(cause) };
-            failed.push((*id, error));
+        let last = answered.last().and_then(|last| self.pending.get_key_value(&last.record.id()));
+        let Some((last, Summary { database, .. })) = last.filter(|_| !rejections.is_empty()) else {
+            return failed;
+        };
+        for (id, write) in self.pending.range(last + 1..).filter(|it| it.1.database == *database) {
+            let footprint = write.footprint.as_ref();
+            let Some(cause) = rejections.cause(footprint, &write.requires) else { continue };
+            rejections.add(*id, footprint, Outcome::Rejected, None);
+            if unknown.contains(&cause) {
+                unknown.insert(*id);
+                failed.push((*id, unknown_dependency(cause)));
+            } else {
+                failed.push((*id, failed_dependency(cause)));
+            }
         }
         failed
     }
 
-    fn remove(&mut self, record: &OutboxRecord, on_removed: impl FnOnce(u64, &str)) -> Result<()> {
+    fn remove(&mut self, record: OutboxRecord, on_removed: impl FnOnce(u64, &str)) -> Result<()> {
         let id = record.id();
+        if let Some(replaced) = self.pending.get(&id).map(|it| it.replaces).filter(|id| *id != 0) {
+            self.files.remove(&WriteState::Rejected.file(replaced))?;
+            self.files.sync()?;
+        }
         if record.error.is_some() {
-            self.files.save(&WriteState::Rejected.file(id), TEMPORARY_FILE, record)?;
+            let record = OutboxRecord { rejected_at_ms: now_ms(), ..record };
+            self.files.save(&WriteState::Rejected.file(id), TEMPORARY_FILE, &record)?;
             self.rejected.insert(id);
         }
         self.files.remove(&WriteState::Pending.file(id))?;
@@ -248,6 +277,21 @@ impl Store {
         Ok(())
     }
 
+    /// # Errors
+    /// `CONFIG_INVALID` if no rejected write has this ID; the write's own if its file is damaged.
+    pub(super) fn read_rejected(&self, id: u64) -> Result<OutboxRecord> {
+        if !self.rejected.contains(&id) {
+            return Err(Error::invalid(format!(
+                "write {id} is not rejected: rejected() lists those"
+            )));
+        }
+        let record = self.read(id, WriteState::Rejected)?;
+        match record.error {
+            Some(damage) if record.statements.is_empty() => Err(damage.into()),
+            _ => Ok(record),
+        }
+    }
+
     /// A damaged or missing file gives a record with an error and no statements.
     pub(super) fn read(&self, id: u64, state: WriteState) -> Result<OutboxRecord> {
         let record = self.files.load(&state.file(id))?;
@@ -264,7 +308,9 @@ impl Summary {
     fn of(record: &OutboxRecord) -> Summary {
         Summary {
             database: record.database.clone(),
+            footprint: record.footprint.clone(),
             requires: record.requires.clone(),
+            replaces: record.replaces,
             changes_schema: record.changes_schema(),
         }
     }
@@ -282,15 +328,19 @@ impl OutboxRecord {
         self.position.map_or(0, |position| position.sequence)
     }
 
+    /// When the write was added, in milliseconds since 1970. It is 0 for one of version 0.3.
+    pub fn added_at_ms(&self) -> u64 {
+        let of_steps = self.steps.iter().map(|step| step.timestamp_us).max();
+        let time_us = self.clock.map(|clock| clock.timestamp_us).or(of_steps).unwrap_or(0);
+        (time_us / 1000).max(0).cast_unsigned()
+    }
+
     pub(super) fn changes_schema(&self) -> bool {
         self.statements.iter().any(|statement| is_definition(&statement.sql))
     }
 }
 
-fn unknown_dependency(id: u64) -> Error {
-    let message = format!(
-        "this write may use a row that write {id} inserts, and nobody knows whether either was \
-         applied earlier: check the data, and write again if it is missing"
-    );
-    Error::new(ErrorCode::OutboxMaybeApplied, message).with_retryable(false)
+/// Milliseconds since 1970.
+fn now_ms() -> u64 {
+    env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }

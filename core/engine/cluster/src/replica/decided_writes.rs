@@ -17,7 +17,7 @@ use quorumlite_system::proto::{OutboxPosition, Receipts};
 
 use crate::codec;
 use crate::directory::outbox_files::OutboxFiles;
-use crate::proto::{self, DecidedWrite, OutboxPositions, Requirement};
+use crate::proto::{self, DecidedWrite, OutboxPositions};
 
 const FILE: &str = "decided";
 const TEMPORARY_FILE: &str = "decided.new";
@@ -32,16 +32,6 @@ pub(crate) enum Outcome {
         changed_keys: u64,
     },
     Rejected,
-}
-
-impl Outcome {
-    /// The write has done what it did when it was added.
-    pub(crate) const AS_ADDED: Outcome = Outcome::Applied { changed_keys: 0 };
-
-    /// Whether a later write with this `requirement` may be applied.
-    pub(crate) fn meets(self, requirement: &Requirement) -> bool {
-        matches!(self, Outcome::Applied { changed_keys } if changed_keys & requirement.keys == 0)
-    }
 }
 
 #[derive(Default)]

@@ -6,15 +6,17 @@ use std::sync::Arc;
 use quorumlite_base::error::{Error, ErrorCode, Result, WireError};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::{Deferred, Origin, Step};
+use quorumlite_sqlite::{Deferred, Origin, RowChanges, Step};
 use quorumlite_system::proto::Receipt;
-use quorumlite_system::{CommandResult, Key, result_dropped};
+use quorumlite_system::{CommandResult, Key, changed_keys, result_dropped};
 
 use crate::codec;
 use crate::proto;
 
 /// The largest write, in bytes of SQL and parameters.
 pub const MAX_COMMAND_BYTES: usize = 16 << 20;
+/// The limit on the encoded rows with which a write from an outbox is compared, in bytes.
+pub(crate) const MAX_CHANGES_BYTES: usize = 12 << 20;
 /// The most statements in one write.
 pub const MAX_STATEMENTS: usize = 100_000;
 /// The most writes in a group, and in one commit of the leader.
@@ -69,6 +71,13 @@ impl Identified {
         self.origin() != Origin::Application
     }
 
+    /// Whether it comes from an outbox, and has not done what it did there. No later write of its
+    /// request may then run, because only its sender knows which of those depend on it.
+    pub(super) fn stops_outbox(&self, result: &CommandResult) -> bool {
+        self.receipt.outbox.is_some()
+            && !result.as_ref().is_ok_and(|results| changed_keys(results) == 0)
+    }
+
     pub(super) fn to_proto(&self) -> proto::Write {
         let (clock, keys) = codec::deferred_to_proto(&self.deferred);
         proto::Write {
@@ -79,11 +88,13 @@ impl Identified {
             clock,
             keys,
             requires: self.requires.clone(),
+            changes: self.deferred.changes.as_ref().map(codec::changes_to_proto),
         }
     }
 
     pub(crate) fn from_proto(write: proto::Write) -> Result<Identified> {
-        let proto::Write { receipt, statements, steps, is_http, clock, keys, requires } = write;
+        let proto::Write { receipt, statements, steps, is_http, clock, keys, requires, changes } =
+            write;
         let is_valid = |receipt: &Receipt| {
             receipt.id.is_some()
                 && (receipt.key.is_empty() || Key::from_bytes(&receipt.key).is_some())
@@ -93,7 +104,9 @@ impl Identified {
         let receipt = codec::present(receipt.filter(is_valid), "a write")?;
         let statements = codec::statements_from_proto(statements)?;
         let write = Identified::new(receipt, statements, codec::steps_from_proto(steps)?, is_http);
-        Ok(Identified { deferred: codec::deferred_from_proto(clock, keys)?, requires, ..write })
+        let deferred = codec::deferred_from_proto(clock, keys, changes)?;
+        let bytes = write.bytes + deferred.changes.as_ref().map_or(0, RowChanges::size);
+        Ok(Identified { deferred, requires, bytes, ..write })
     }
 }
 

@@ -14,7 +14,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind};
 use quorumlite_base::sync::{Condvar, Mutex};
-use quorumlite_sqlite::{Requirement, timed_out};
+use quorumlite_sqlite::timed_out;
 use quorumlite_system::CommandResult;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -110,8 +110,6 @@ pub(super) struct Item {
     writes: Arc<[Identified]>,
     pub(super) deadline: Instant,
     pub(super) verdict: Option<Error>,
-    /// The worker finds these before each run.
-    pub(super) requires: Vec<Requirement>,
 }
 
 /// Is ordered as the writes run.
@@ -434,7 +432,6 @@ impl State {
                     writes: job.writes.clone(),
                     deadline: job.deadline,
                     verdict: job.verdicts.get(&position).cloned(),
-                    requires: Vec::new(),
                 });
             }
         }
@@ -452,10 +449,18 @@ impl State {
         match ending {
             Ending::Done(results) => {
                 self.suspects.count = self.suspects.count.saturating_sub(results.len());
+                let mut stopped = Vec::new();
                 for (item, Finished { result, is_lookup }) in items.iter().zip(results) {
+                    if item.write().stops_outbox(&result) {
+                        stopped.push(item.place.job);
+                    }
                     let Job { answer, bytes, .. } = &mut self.jobs[item.place.job];
                     answer.results.push(limit_result(result, bytes));
                     answer.has_lookups |= is_lookup;
+                }
+                for job in stopped {
+                    let Job { answer, writes, .. } = &mut self.jobs[job];
+                    answer.results.resize_with(writes.len(), || Err(held_back()));
                 }
             }
             Ending::TimesOut(new, error) => self.time_out(&new[0], new.len(), error),
@@ -522,6 +527,11 @@ fn send_answers(jobs: Vec<Job>) {
     for job in jobs {
         _ = job.reply.send(job.answer);
     }
+}
+
+/// The answer to a write after one that [stops its outbox](Identified::stops_outbox). It is no outcome.
+fn held_back() -> Error {
+    Error::new(ErrorCode::OutboxOrder, "an earlier write from the outbox was rejected")
 }
 
 /// The error of a write whose time ran out in the queue.

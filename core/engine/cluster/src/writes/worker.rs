@@ -28,7 +28,6 @@ use quorumlite_vfs::Options;
 use tokio_util::task::TaskTracker;
 
 use super::queue::{Ending, Finished, Item, Queue, Running, Wait};
-use super::requirements::Requirements;
 use crate::databases::Databases;
 use crate::replica::Replica;
 
@@ -241,29 +240,34 @@ impl<'a> Worker<'a> {
     }
 
     /// The answers of the writes that must not take effect. Ends the batch before a write whose
-    /// answer depends on an earlier one.
+    /// answer depends on an earlier one, and after one that stops its outbox.
     fn look_up(&self, items: &mut Vec<Item>) -> Result<Vec<Option<CommandResult>>> {
         let consensus = &self.replica.consensus;
         self.cancel.reason().map_or_else(|| consensus.leadership.check_leader(), Err)?;
         let mut lookups =
             Lookups::new(consensus.system_database(), &self.queue.name, consensus.log_time_us());
         let mut known = Vec::with_capacity(items.len());
-        let mut requirements = Requirements::default();
+        let mut is_stopped = false;
         for item in items.iter_mut() {
-            match lookups.add(&item.write().receipt)? {
+            let lookup = lookups.add(&item.write().receipt)?;
+            // A request that is refused as a whole gets all of its errors at once.
+            if is_stopped && !matches!(lookup, Lookup::Answered(Err(_))) {
+                break;
+            }
+            match lookup {
                 Lookup::Answered(answer) => {
+                    is_stopped |= item.write().stops_outbox(&answer);
                     known.push(Some(answer));
                     continue;
                 }
                 Lookup::Repeated => break,
-                Lookup::New => match requirements.of(item.write(), &lookups)? {
-                    Ok(requires) => item.requires = requires,
-                    Err(error) => item.verdict = Some(error),
-                },
+                Lookup::New => {}
                 Lookup::Fails(error) => item.verdict = Some(error),
             }
-            requirements.add(item.write(), item.verdict.is_none());
             known.push(None);
+            if item.verdict.is_some() && item.write().receipt.outbox.is_some() {
+                break;
+            }
         }
         items.truncate(known.len());
         Ok(known)
@@ -302,7 +306,7 @@ impl<'a> Worker<'a> {
                 origin: write.origin(),
                 deadline: runs_until.map_or(item.deadline, |until| until.min(item.deadline)),
                 deferred: write.receipt.outbox.map(|_| &write.deferred),
-                requires: &item.requires,
+                writer: write.receipt.device.as_ref().map(|device| device.name.as_str()),
             }
         });
         // No write is running while the lock is being taken.

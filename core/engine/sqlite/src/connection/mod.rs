@@ -38,6 +38,7 @@ use crate::guards::rebuilds::{Rebuilds, dependent_children, has_children};
 use crate::hooks::Hooks;
 use crate::policy::{Origin, Policy, Scope};
 use crate::prepared::Prepared;
+use crate::row_changes::Watching;
 use crate::{functions, memory, settings, stack};
 
 /// The limit on a value or a row in SQL from the network, in bytes.
@@ -62,6 +63,7 @@ pub struct Connection {
     pub(crate) sqlite: rusqlite::Connection,
     pub(crate) hooks: Box<Hooks>,
     pub(crate) rebuilds: Rebuilds,
+    pub(crate) watching: Watching,
     settings: ConnectionSettings,
     database: String,
     /// The data directory; `None` for a plain file.
@@ -176,6 +178,7 @@ impl Connection {
             sqlite,
             hooks: Box::default(),
             rebuilds: Rebuilds::default(),
+            watching: Watching::default(),
             settings: ConnectionSettings::default(),
             database: database.to_owned(),
             temporary_folder: None,

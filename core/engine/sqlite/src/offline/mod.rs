@@ -9,3 +9,5 @@ mod chosen_keys;
 mod placeholders;
 mod rules;
 mod schema;
+
+pub(crate) use self::schema::{ForeignKey, TableKind};

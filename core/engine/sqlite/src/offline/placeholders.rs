@@ -6,22 +6,26 @@ use quorumlite_base::settings::ConnectionSetting;
 use rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER;
 
 use crate::connection::{Connection, Limits};
-use crate::deferred::PLACEHOLDERS;
+use crate::deferred::{PLACEHOLDERS, WrittenRows};
 use crate::error::convert;
 use crate::sql::quote;
 
 impl Connection {
-    /// Changes the column `key` of the `rowids` in `table`, and updates them. No trigger and no
-    /// foreign key notices that.
+    /// Changes the keys of those new `rows` that are in append-only tables. No trigger and no foreign
+    /// key notices that.
     ///
     /// # Errors
     /// `Constraint` if a CHECK refuses the new key; a failure of this node.
-    pub fn move_to_placeholders(
-        &mut self,
-        table: &str,
-        key: &str,
-        rowids: &mut [i64],
-    ) -> Result<()> {
+    pub fn hide_appended_keys(&mut self, rows: &WrittenRows) -> Result<()> {
+        for (table, rowids) in &rows.inserted {
+            if let Some(key) = self.append_only_key(table)? {
+                self.move_to_placeholders(table, &key, rowids)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn move_to_placeholders(&mut self, table: &str, key: &str, rowids: &[i64]) -> Result<()> {
         let first = PLACEHOLDERS.start;
         if rowids.iter().all(|rowid| *rowid >= first) {
             return Ok(());
@@ -30,7 +34,7 @@ impl Connection {
         let sql = format!(
             "UPDATE OR ABORT main.{table} \
              SET {key} = (SELECT max(max({key}) + 1, {first}) FROM main.{table}) \
-             WHERE {key} = ? RETURNING {key}"
+             WHERE {key} = ?"
         );
         self.configure(self.settings().with(ConnectionSetting::ForeignKeys, false))?;
         self.with_sqlite(&Limits::none(), |sqlite| {
@@ -41,13 +45,10 @@ impl Connection {
     }
 }
 
-fn move_rows(sqlite: &rusqlite::Connection, sql: &str, rowids: &mut [i64]) -> rusqlite::Result<()> {
+fn move_rows(sqlite: &rusqlite::Connection, sql: &str, rowids: &[i64]) -> rusqlite::Result<()> {
     let mut update = sqlite.prepare(sql)?;
-    for rowid in rowids.iter_mut().filter(|rowid| **rowid < PLACEHOLDERS.start) {
-        // A savepoint may have undone the insert.
-        if let Some(row) = update.query([*rowid])?.next()? {
-            *rowid = row.get(0)?;
-        }
+    for rowid in rowids.iter().filter(|rowid| **rowid < PLACEHOLDERS.start) {
+        update.execute([rowid])?;
     }
     Ok(())
 }

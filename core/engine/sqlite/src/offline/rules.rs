@@ -5,10 +5,15 @@ use std::collections::BTreeSet;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use rusqlite::ffi;
 
+use super::schema::TableKind;
 use crate::access::TableUse;
 use crate::authorizer::APPEND_ONLY_TABLE;
 use crate::connection::{Connection, Limits};
-use crate::sql::{Pragma, Verb, has_keyword, is_one_of, only_statement, tokens, unquote};
+use crate::sql::{
+    Pragma, Verb, has_keyword, has_replace_clause, is_one_of, only_statement, tokens, unquote,
+};
+
+const ROWID_NAMES: &[&str] = &["rowid", "_rowid_", "oid"];
 
 /// What a statement that keeps the rules may insert.
 #[derive(Default)]
@@ -44,7 +49,7 @@ impl Connection {
             return Ok(Inserts::default());
         }
         // This also brings the connection's schema up to date.
-        let append_only = self.append_only_tables()?;
+        let append_only = self.declared_names(APPEND_ONLY_TABLE)?;
         if verb == Verb::Read && append_only.is_empty() {
             return Ok(Inserts::default());
         }
@@ -68,6 +73,16 @@ impl Connection {
         Ok(inserts)
     }
 
+    /// As [`Connection::uses_of`], on the schema that the open transaction has.
+    pub(crate) fn current_uses_of(
+        &mut self,
+        sql: &str,
+        limits: &Limits,
+    ) -> Result<BTreeSet<TableUse>> {
+        self.call(limits, |this| this.check_schema())?;
+        Ok(self.uses_of(sql, limits)?.unwrap_or_default().0)
+    }
+
     /// What `sql` uses, and whether it calls `last_insert_rowid()`. `None` if it does not compile.
     /// A cached statement would know nothing of a trigger that was created later.
     fn uses_of(
@@ -88,13 +103,34 @@ impl Connection {
     /// A trigger gets its rowids from the rows of its statement, as those of a full-text index do.
     /// And `DELETE … LIMIT` is rewritten to use them.
     fn names_hidden_rowid(&mut self, sql: &str, used: &TableUse) -> Result<bool> {
-        if used.code != ffi::SQLITE_READ || used.column != "ROWID" {
+        let is_name = |token| is_one_of(&unquote(token), ROWID_NAMES);
+        if used.code == ffi::SQLITE_INSERT && used.accessor.is_none() {
+            return self.inserts_hidden_rowid(sql, &used.table);
+        }
+        if used.column != "ROWID" {
             return Ok(false);
         }
         if let Some(accessor) = &used.accessor {
             return Ok(self.definition("trigger", accessor)?.is_none());
         }
-        Ok(tokens(sql).any(|token| is_one_of(&unquote(token), &["rowid", "_rowid_", "oid"])))
+        Ok(tokens(sql).any(is_name))
+    }
+
+    /// The authorizer does not report the columns of an INSERT. A full-text index takes the key of
+    /// its content as its rowid, so only ordinary tables count.
+    fn inserts_hidden_rowid(&mut self, sql: &str, table: &str) -> Result<bool> {
+        let after_into = tokens(sql).skip_while(|token| !token.eq_ignore_ascii_case("INTO"));
+        let head = after_into.take_while(|it| !is_one_of(it, &["VALUES", "SELECT", "WITH", ")"]));
+        let listed = head.skip_while(|token| *token != "(").map(unquote);
+        let names: Vec<_> = listed.filter(|name| is_one_of(name, ROWID_NAMES)).collect();
+        if names.is_empty()
+            || self.table_kind(table)? != TableKind::Rowid
+            || self.integer_key(table)?.is_some()
+        {
+            return Ok(false);
+        }
+        let columns = self.stored_columns(table)?;
+        Ok(names.iter().any(|name| !columns.iter().any(|it| it.name.eq_ignore_ascii_case(name))))
     }
 
     fn check_append_only(&mut self, sql: &str, used: &TableUse) -> Result<()> {
@@ -122,12 +158,6 @@ impl Connection {
         let table = self.definition("table", &insert.table)?;
         Ok([statement, table].iter().flatten().any(|sql| has_replace_clause(sql)))
     }
-}
-
-/// The function `replace` does not count.
-fn has_replace_clause(sql: &str) -> bool {
-    let following = tokens(sql).skip(1).chain([""]);
-    tokens(sql).zip(following).any(|(token, next)| is_one_of(token, &["REPLACE"]) && next != "(")
 }
 
 pub(super) fn append_only(problem: &str) -> Error {

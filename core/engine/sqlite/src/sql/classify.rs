@@ -92,6 +92,12 @@ pub fn has_keyword(sql: &str, keyword: &str) -> bool {
     tokens(sql).any(|token| token.eq_ignore_ascii_case(keyword))
 }
 
+/// Whether `sql` resolves conflicts by REPLACE. The function `replace` does not count.
+pub(crate) fn has_replace_clause(sql: &str) -> bool {
+    let following = tokens(sql).skip(1).chain([""]);
+    tokens(sql).zip(following).any(|(token, next)| is_one_of(token, &["REPLACE"]) && next != "(")
+}
+
 /// Whether `sql` calls a function that reports on the connection's earlier writes.
 pub fn reads_counters(sql: &str) -> bool {
     token_pairs(sql).any(|(previous, token)| is_call_of_counter(previous, token))

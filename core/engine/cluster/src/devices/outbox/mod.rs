@@ -21,7 +21,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::codec;
-use crate::directory::outbox_files::WriteState;
 use crate::pending_writes::PendingWrites;
 use crate::proto::{Clock, OutboxRecord};
 use crate::replica::Replica;
@@ -97,8 +96,7 @@ impl Outbox {
         self.replica.check_token_writes(database)?;
         let bytes = statements.iter().map(Statement::size).chain(steps.iter().map(Step::size));
         check_size(bytes.sum(), statements.len())?;
-        let now = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let clock = Clock { timestamp_us: now.as_micros() as i64, seed: random_u64()? };
+        let clock = new_clock()?;
         let record = OutboxRecord {
             database: database.to_owned(),
             statements: statements.iter().map(codec::statement_to_proto).collect(),
@@ -113,7 +111,15 @@ impl Outbox {
 
     /// The rejected or the pending writes, oldest first.
     pub async fn list(&self, rejected: bool) -> Result<Vec<OutboxRecord>> {
-        self.pending.list(if rejected { WriteState::Rejected } else { WriteState::Pending }).await
+        if rejected { self.pending.rejected().await } else { self.pending.pending().await }
+    }
+
+    /// Replaces the rejected write `id` by a pending one that makes its changes on today's rows, and
+    /// returns the ID of that. It first runs for at most `timeout`.
+    pub async fn apply_again(&self, id: u64, timeout: Duration) -> Result<u64> {
+        let added = self.pending.apply_again(id, new_clock()?, timeout).await?;
+        self.wake.notify_one();
+        Ok(added)
     }
 
     /// The numbers of pending and of rejected writes.
@@ -157,4 +163,9 @@ impl Outbox {
         );
         Err(Error::new(ErrorCode::Timeout, message).with_effect(Effect::Unknown))
     }
+}
+
+fn new_clock() -> Result<Clock> {
+    let now = env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Ok(Clock { timestamp_us: now.as_micros() as i64, seed: random_u64()? })
 }

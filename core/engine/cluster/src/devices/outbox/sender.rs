@@ -11,9 +11,10 @@ use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_system::proto::{OutboxPosition, Receipt};
-use quorumlite_system::{CommandResult, changed_keys};
+use quorumlite_system::{CONFLICTS_FEATURE_VERSION, CommandResult, changed_keys};
 
 use super::Outbox;
+use crate::codec;
 use crate::pending_writes::Answered;
 use crate::proto::{OutboxRecord, Write};
 use crate::writes::Identified;
@@ -92,7 +93,8 @@ impl Outbox {
 
     /// Settles at least one write, unless none is pending.
     async fn send_next(&self) -> Result<()> {
-        let group = self.pending.next_group(self.group_limit.load(Ordering::Relaxed)).await?;
+        let limit = if self.may_group() { self.group_limit.load(Ordering::Relaxed) } else { 1 };
+        let group = self.pending.next_group(limit).await?;
         let answered = match &group[..] {
             [] => return Ok(()),
             [damaged] if damaged.error.is_some() => {
@@ -106,7 +108,19 @@ impl Outbox {
                 answered
             }
         };
+        // The writes after a rejected one have been sent in vain, and the next may fare no better.
+        if answered.iter().any(|write| write.record.error.is_some()) {
+            self.group_limit.store(answered.len(), Ordering::Relaxed);
+        }
         self.pending.settle(answered).await
+    }
+
+    /// A leader of 0.4 would run a write of a device after the rejection of one on which it depends.
+    fn may_group(&self) -> bool {
+        let Some(uplink) = &self.replica.uplink else { return true };
+        let applied = self.replica.consensus.system_database().applied().feature_version();
+        let announced = uplink.connection().map_or(0, |it| it.link.peer.build.feature_version);
+        applied.max(announced) >= CONFLICTS_FEATURE_VERSION
     }
 
     /// Returns the first writes of `group`, as far as they have an outcome, and the log index of the
@@ -134,13 +148,14 @@ impl Outbox {
         let mut writes = Vec::new();
         let mut previous = 0;
         for (record, id) in group.iter().zip(&ids) {
-            let OutboxRecord { position, statements, steps, clock, keys, mut requires, .. } =
+            let OutboxRecord { position, statements, steps, clock, keys, changes, .. } =
                 record.clone();
             let outbox = position.map(|position| OutboxPosition { previous, ..position });
             let receipt = Some(Receipt { id: Some(id.to_proto()), outbox, ..Receipt::default() });
-            // The earlier writes are settled, so this one would have been rejected with them.
-            requires.retain(|required| required.sequence >= group[0].id());
-            let write = Write { receipt, statements, steps, is_http: false, clock, keys, requires };
+            let changes = changes.map(codec::changes_from_proto).transpose()?;
+            let changes = changes.map(|changes| codec::changes_to_proto(&changes.digested()));
+            let write =
+                Write { receipt, statements, steps, clock, keys, changes, ..Write::default() };
             writes.push(Identified::from_proto(write)?);
             previous = record.id();
         }

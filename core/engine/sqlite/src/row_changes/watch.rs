@@ -1,0 +1,333 @@
+//! [`Watch`]: the temporary triggers that pass the changed rows of one table to a function of ours.
+//!
+//! Creating them makes SQLite compile all statements again, so they stay for as long as writes from
+//! outboxes follow each other. They must be gone before the schema changes, or anybody else uses
+//! the connection. Those of another statement fire in vain.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::Statement;
+use quorumlite_base::sync::Mutex;
+use quorumlite_base::value::Value;
+use rusqlite::functions::{Context, FunctionFlags};
+use rusqlite::types::ValueRef;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::fingerprint::{digest, row_id};
+use super::plan::{Operations, Plan, Purpose};
+use super::{ChangedTable, Column, MAX_CHANGED_ROWS, RowChange};
+use crate::authorizer::Action;
+use crate::connection::{Connection, Limits};
+use crate::error::convert;
+use crate::offline::ForeignKey;
+use crate::sql::quote;
+
+/// The name of the function, and the beginning of those of the triggers. Its arguments are the ID of
+/// a watch, an event, and values.
+const NAME: &str = "quorumlite_watch";
+const TRIGGERS: &str = "SELECT name FROM temp.sqlite_schema WHERE name GLOB 'quorumlite_watch*'";
+/// A function takes at most 1,000 arguments, so a wide row needs several calls.
+const VALUES_PER_CALL: usize = 900;
+/// Beyond this many different statements, the triggers of the earlier ones are dropped.
+const MAX_PLANS: usize = 64;
+/// The limit on the values of one write's rows in memory, in bytes.
+pub(super) const MAX_VALUE_BYTES: usize = 256 << 20;
+
+// The events.
+const INSERTED: i64 = 0;
+const UPDATED: i64 = 1;
+const DELETED: i64 = 2;
+/// Its values are the name of a parent table, and what identifies one of its rows.
+const REFERRED: i64 = 3;
+
+pub(super) struct Watch {
+    pub(super) table: ChangedTable,
+    /// It also inserts the row that it would update, if that is missing.
+    pub(super) inserts: bool,
+    /// A hash of its triggers.
+    id: i64,
+    /// Their CREATE statements.
+    triggers: Vec<String>,
+}
+
+pub(super) struct Reference {
+    pub(super) foreign_key: ForeignKey,
+    /// The parent's primary key, or else all of its columns.
+    pub(super) identity: Vec<String>,
+}
+
+/// The part of a connection that runs the statements of devices.
+#[derive(Default)]
+pub(crate) struct Watching {
+    /// By SQL. They hold only while the schema cannot change.
+    plans: BTreeMap<String, Rc<Plan>>,
+    /// Present once the function exists, which shares it.
+    collector: Option<Arc<Mutex<Collector>>>,
+    may_have_triggers: bool,
+}
+
+/// What the watches of one statement have seen.
+#[derive(Default)]
+pub(super) struct Seen {
+    /// In their order. [`RowChange::table`] is the position of the watch.
+    pub(super) rows: Vec<RowChange>,
+    /// The IDs of the rows to which the new values refer.
+    pub(super) referred: Vec<u128>,
+    /// The memory of the values.
+    pub(super) bytes: usize,
+}
+
+#[derive(Default)]
+struct Collector {
+    /// The ID of each watch of the running statement, and for each column whether a digest will do.
+    watches: Vec<(i64, Vec<bool>)>,
+    /// The values of an event that needs more calls.
+    values: Vec<Value>,
+    seen: Seen,
+}
+
+impl Watch {
+    /// For a virtual table, which can have no trigger. Its rows have no columns.
+    pub(super) fn counting(name: String) -> Watch {
+        let table = ChangedTable { name, ..ChangedTable::default() };
+        Watch { table, inserts: false, id: 0, triggers: Vec::new() }
+    }
+
+    pub(super) fn is_counting(&self) -> bool {
+        self.triggers.is_empty()
+    }
+
+    pub(super) fn new(
+        table: ChangedTable,
+        operations: &Operations,
+        references: &[Reference],
+    ) -> Watch {
+        let values = |row: &str| {
+            Vec::from_iter(table.columns.iter().map(|it| format!("{row}.{}", quote(&it.name))))
+        };
+        let mut events = Vec::new();
+        if operations.inserts {
+            let calls = calls(INSERTED, &values("new"), references.iter());
+            events.push(("INSERT".to_owned(), calls));
+        }
+        if !operations.assigned.is_empty() {
+            let is_assigned = |reference: &&Reference| {
+                reference.foreign_key.columns.iter().any(|it| operations.assigned.contains(&it.0))
+            };
+            let both = [values("old"), values("new")].concat();
+            let calls = calls(UPDATED, &both, references.iter().filter(is_assigned));
+            let columns = Vec::from_iter(operations.assigned.iter().map(|name| quote(name)));
+            events.push((format!("UPDATE OF {}", columns.join(", ")), calls));
+        }
+        if operations.deletes {
+            events.push(("DELETE".to_owned(), calls(DELETED, &values("old"), [].iter())));
+        }
+        let target = quote(&table.name);
+        let id = (xxh3_64(format!("{target}{events:?}").as_bytes()) >> 1).cast_signed();
+        let create = |(number, (event, calls)): (usize, (String, Vec<Call>))| {
+            let select =
+                |Call { arguments, source }| format!("SELECT {NAME}({id}, {arguments}){source};");
+            let body: String = calls.into_iter().map(select).collect();
+            format!(
+                "CREATE TEMP TRIGGER IF NOT EXISTS {NAME}_{id}_{number} \
+                 AFTER {event} ON main.{target} BEGIN {body} END"
+            )
+        };
+        let triggers = events.into_iter().enumerate().map(create).collect();
+        Watch { table, inserts: operations.inserts, id, triggers }
+    }
+}
+
+/// One call of the function in a trigger, as SQL.
+#[derive(Debug)]
+struct Call {
+    arguments: String,
+    /// Its FROM and WHERE clauses.
+    source: String,
+}
+
+fn calls<'a>(
+    event: i64,
+    values: &[String],
+    references: impl Iterator<Item = &'a Reference>,
+) -> Vec<Call> {
+    let call = |arguments| Call { arguments, source: String::new() };
+    let parts = values.chunks(VALUES_PER_CALL);
+    let mut calls: Vec<_> =
+        parts.map(|part| call(format!("{event}, {}", part.join(", ")))).collect();
+    if calls.is_empty() {
+        calls.push(call(event.to_string()));
+    }
+    for Reference { foreign_key, identity } in references {
+        let key = identity.iter().take(VALUES_PER_CALL).map(|name| format!("p.{}", quote(name)));
+        let equal =
+            |(own, its): &(String, String)| format!("p.{} = new.{}", quote(its), quote(own));
+        let condition = Vec::from_iter(foreign_key.columns.iter().map(equal)).join(" AND ");
+        let name = foreign_key.parent.replace('\'', "''");
+        calls.push(Call {
+            arguments: format!("{REFERRED}, '{name}', {}", Vec::from_iter(key).join(", ")),
+            source: format!(" FROM main.{} p WHERE {condition}", quote(&foreign_key.parent)),
+        });
+    }
+    calls
+}
+
+/// Whether `action` is a call of the function in one of the triggers.
+pub(crate) fn is_watch(action: &Action<'_>) -> bool {
+    action.second == Some(NAME) && action.accessor.is_some_and(|name| name.starts_with(NAME))
+}
+
+impl Watching {
+    /// Call this when the schema may have changed.
+    pub(crate) fn forget_plans(&mut self) {
+        self.plans.clear();
+    }
+}
+
+impl Connection {
+    pub(super) fn cached_plan(
+        &mut self,
+        statement: &Statement,
+        purpose: Purpose,
+        limits: &Limits,
+    ) -> Result<Rc<Plan>> {
+        let fits =
+            |plan: &&Rc<Plan>| (plan.purpose, plan.own_settings) == (purpose, statement.settings);
+        if let Some(plan) = self.watching.plans.get(&statement.sql).filter(fits) {
+            return Ok(plan.clone());
+        }
+        if self.watching.plans.len() >= MAX_PLANS {
+            self.drop_watches()?;
+        }
+        let plan = Rc::new(self.plan(statement, purpose, limits)?);
+        self.watching.plans.insert(statement.sql.clone(), plan.clone());
+        Ok(plan)
+    }
+
+    /// Runs `work`, which executes the statement of `plan`. That fails once it has seen too much.
+    pub(super) fn watch<T>(
+        &mut self,
+        plan: &Plan,
+        work: impl FnOnce(&mut Connection) -> T,
+    ) -> Result<(T, Seen)> {
+        if plan.watches.is_empty() {
+            return Ok((work(self), Seen::default()));
+        }
+        let collector = self.collector()?;
+        self.watching.may_have_triggers = true;
+        for sql in plan.watches.iter().flat_map(|watch| &watch.triggers) {
+            self.run(sql, &Limits::none())?;
+        }
+        let is_digested = |column: &Column| plan.purpose == Purpose::Compare && !column.is_key;
+        let describe = |it: &Watch| (it.id, it.table.columns.iter().map(is_digested).collect());
+        let watches = plan.watches.iter().map(describe).collect();
+        *collector.lock() = Collector { watches, ..Collector::default() };
+        let result = work(self);
+        let seen = std::mem::take(&mut *collector.lock()).seen;
+        Ok((result, seen))
+    }
+
+    /// As [`Connection::drop_watches`], but at no cost if there are none. It must not be called within
+    /// a savepoint, whose rollback would bring them back.
+    pub(crate) fn end_watches(&mut self) -> Result<()> {
+        self.watching.forget_plans();
+        if self.watching.may_have_triggers {
+            self.drop_watches()?;
+            self.watching.may_have_triggers = false;
+        }
+        Ok(())
+    }
+
+    /// Drops the temporary triggers with which writes from outboxes have run.
+    pub fn drop_watches(&mut self) -> Result<()> {
+        self.watching.forget_plans();
+        if self.watching.collector.is_none() {
+            return Ok(());
+        }
+        for name in self.find_texts(TRIGGERS, [])? {
+            self.run(&format!("DROP TRIGGER temp.{name}"), &Limits::none())?;
+        }
+        Ok(())
+    }
+
+    fn collector(&mut self) -> Result<Arc<Mutex<Collector>>> {
+        if let Some(collector) = &self.watching.collector {
+            return Ok(collector.clone());
+        }
+        let collector = Arc::<Mutex<Collector>>::default();
+        let shared = collector.clone();
+        // A temporary trigger may call such a function, but not one of the application's.
+        let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
+        self.sqlite
+            .create_scalar_function(NAME, -1, flags, move |call| shared.lock().add(call))
+            .map_err(convert)?;
+        Ok(self.watching.collector.insert(collector).clone())
+    }
+}
+
+impl Seen {
+    pub(super) fn is_too_much(&self) -> bool {
+        self.rows.len() > MAX_CHANGED_ROWS || self.bytes > MAX_VALUE_BYTES
+    }
+}
+
+impl Collector {
+    /// Returns whether the call comes from a watch of the running statement.
+    fn add(&mut self, call: &Context<'_>) -> rusqlite::Result<bool> {
+        if call.len() < 2 {
+            return Ok(false);
+        }
+        let id: i64 = call.get(0)?;
+        let Some(table) = self.watches.iter().position(|(its, _)| *its == id) else {
+            return Ok(false);
+        };
+        let mut is_digested = self.watches[table].1.iter().cycle().skip(self.values.len());
+        for position in 2..call.len() {
+            let mut value = value_of(call.get_raw(position));
+            if is_digested.next() == Some(&true) {
+                value = digest(&value);
+            }
+            self.seen.bytes += size_of::<Value>() + value.size();
+            self.values.push(value);
+        }
+        self.end_event(table, call.get(1)?);
+        if self.seen.is_too_much() {
+            return Err(rusqlite::Error::UserFunctionError("too many changes".into()));
+        }
+        Ok(true)
+    }
+
+    /// Does nothing if `event` still lacks values.
+    fn end_event(&mut self, table: usize, event: i64) {
+        let width = self.watches[table].1.len();
+        let count = self.values.len();
+        let mut take = |start| Some(self.values.split_off(start));
+        let (new, old) = match event {
+            INSERTED if count == width => (take(0), None),
+            UPDATED if count == 2 * width => (take(width), take(0)),
+            DELETED if count == width => (None, take(0)),
+            REFERRED => {
+                if let [Value::Text(parent), key @ ..] = &std::mem::take(&mut self.values)[..] {
+                    self.seen.referred.push(row_id(parent, key.iter()));
+                }
+                return;
+            }
+            _ => return,
+        };
+        self.seen.rows.push(RowChange { statement: 0, table, old, new });
+    }
+}
+
+/// Text that is not UTF-8 becomes a BLOB, so that no byte is lost.
+pub(super) fn value_of(value: ValueRef<'_>) -> Value {
+    match value {
+        ValueRef::Null => Value::Null,
+        ValueRef::Integer(integer) => Value::Integer(integer),
+        ValueRef::Real(real) => Value::Real(real),
+        ValueRef::Text(text) => str::from_utf8(text).map_or_else(|_| text.into(), Value::from),
+        ValueRef::Blob(blob) => blob.into(),
+    }
+}
