@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::UNIX_EPOCH;
 
 use prost::Message;
-use quorumlite_base::env;
+use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::random::random_u64;
 use quorumlite_sqlite::is_definition;
@@ -211,6 +211,9 @@ impl Store {
     /// The pending writes after `answered`, which are all of one database, that must not be sent.
     /// Each has its error.
     fn failed_dependents(&self, answered: &[Answered]) -> Vec<(u64, Error)> {
+        if InjectedBug::KeepDependentWrites.is_active() {
+            return Vec::new();
+        }
         let mut rejections = Rejections::default();
         // The writes that may have been applied in spite of their errors.
         let mut unknown = BTreeSet::new();

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorCode, Result, WireError};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::value::Value;
@@ -76,6 +77,7 @@ impl Identified {
     pub(super) fn stops_outbox(&self, result: &CommandResult) -> bool {
         self.receipt.outbox.is_some()
             && !result.as_ref().is_ok_and(|results| changed_keys(results) == 0)
+            && !InjectedBug::ContinueAfterRejection.is_active()
     }
 
     pub(super) fn to_proto(&self) -> proto::Write {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::value::Value;
 
@@ -49,6 +50,9 @@ impl Connection {
         seen: &Seen,
         limits: &Limits,
     ) -> Result<()> {
+        if InjectedBug::SkipRowComparison.is_active() {
+            return Ok(());
+        }
         let mut expected = BTreeMap::<usize, Vec<&RowChange>>::new();
         for row in changes.of_statement(position) {
             expected.entry(row.table).or_default().push(row);
@@ -216,7 +220,7 @@ fn may_update(column: &Column, [seen, wanted]: [&Value; 2], [old, new]: [&Value;
     if is_as_seen || is_left_alone {
         return true;
     }
-    if column.is_addition {
+    if column.is_addition && !InjectedBug::CompareAdditions.is_active() {
         return adds_the_same([seen, wanted], [old, new]);
     }
     is_same(old, wanted) && is_same(new, wanted)
