@@ -88,6 +88,7 @@ class OutboxWrite(Record):
 
 
 def outbox_write(fields: tuple[Any, ...]) -> OutboxWrite:
-    """Return the write with these native fields, of which the rows are the last."""
-    rows = tuple(OutboxRow(*row) for row in fields[-1])
-    return OutboxWrite(*(*fields[:-1], rows))
+    """Return the write with these native fields."""
+    write_id, database, statements, error, added_at_ms, rejected_at_ms, native_rows = fields
+    rows = tuple(OutboxRow(*row) for row in native_rows)
+    return OutboxWrite(write_id, database, statements, error, added_at_ms, rejected_at_ms, rows)
