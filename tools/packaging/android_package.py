@@ -1,8 +1,8 @@
 """Builds the AAR with the NDK, as a Maven repository in target/android (make android-package).
 
 The AAR holds the classes of the jar instead of depending on it, because the jar would bring the
-native libraries of all desktop platforms into the application. The repository also has the driver for
-Room, which the example needs.
+native libraries of all desktop platforms into the application. The repository also has the
+driver for Room, which the example needs.
 """
 
 import functools
