@@ -322,7 +322,7 @@ def test_a_write_beside_many_rows_with_the_same_first_key_column(work: Work) -> 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "select"),
-    [(500_001, "1, i, ''"), (65, "1, i, zeroblob(1 << 20)"), (13, "zeroblob(1 << 20), i, ''")],
+    [(500_001, "1, i, ''"), (257, "1, i, zeroblob(1 << 20)"), (13, "zeroblob(1 << 20), i, ''")],
     ids=["rows", "values", "keys"],
 )
 def test_a_write_that_changes_too_much_stores_nothing(work: Work, count: int, select: str) -> None:

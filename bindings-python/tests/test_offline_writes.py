@@ -306,11 +306,23 @@ def test_a_pending_row_is_never_shown_with_another_key(fleet: Fleet, restarts: b
                 phone.close()
                 phone = stack.enter_context(fleet.device(offline_writes=True))
             assert table(phone, "t") == [(1, "theirs")]
-            # The user sees the other row, so this does not depend on the hidden insert.
-            phone.execute("UPDATE t SET v = 'changed' WHERE id = 1")
-            assert table(phone, "t") == [(1, "changed")]
+            with pytest.raises(quorumlite.Error) as refused:
+                phone.execute("UPDATE t SET v = 'changed' WHERE id = 1")
+            assert refused.value.code == "OUTBOX_DEPENDENCY"
         assert list(synchronize(phone).values()) == ["OUTBOX_CONFLICT"]
-    assert table(fleet.server, "t") == [(1, "changed")]
+    assert table(fleet.server, "t") == [(1, "theirs")]
+
+
+def test_an_edit_of_what_the_user_sees_does_not_depend_on_a_hidden_one(fleet: Fleet) -> None:
+    fleet.server.execute(ADD_ITEM, ["old"])
+    with fleet.device(offline_writes=True) as phone:
+        with stalled_outbox(fleet, phone, "UPDATE t SET v = 'hidden'"):
+            fleet.server.execute("UPDATE t SET v = 'theirs'")
+            until(lambda: table(phone, "t") == [(1, "theirs")])
+            phone.execute("UPDATE t SET v = 'typed again'")
+            assert table(phone, "t") == [(1, "typed again")]
+        assert list(synchronize(phone).values()) == ["OUTBOX_CONFLICT"]
+    assert table(fleet.server, "t") == [(1, "typed again")]
 
 
 def test_a_write_that_first_inserted_nothing_shows_no_key(fleet: Fleet) -> None:
