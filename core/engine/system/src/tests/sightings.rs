@@ -45,7 +45,7 @@ fn a_device_gets_one_record_in_each_period_whatever_it_sends() {
         r.next() - before
     };
     assert_eq!(records(1, 1), 12);
-    assert_eq!(records(2, 1), 14);
+    assert_eq!(records(7, 1), 14);
     assert_eq!(records(2, u64::MAX), 12 + u64::from(LABEL_ADVANCES));
 }
 
