@@ -117,7 +117,7 @@ def test_a_device_has_only_the_databases_of_its_token(member: Node, tmp_path: Pa
         device.outbox.flush()
         assert values(device) == values(ann) == ["ann", "server", "direct", 3, "outbox"]
         assert refusal(device.database, "users/other") == "CONFIG_DATABASE_UNKNOWN"
-        assert refusal(device.database("main").execute, "SELECT 1") == "FORBIDDEN_DATABASE"
+        assert refusal(device.database, "main") == "CONFIG_DATABASE_UNKNOWN"
         assert refusal(device.create_database, "users/new") == "FORBIDDEN_RIGHTS"
         assert refusal(device.drop_database, "users/ann") == "FORBIDDEN_RIGHTS"
         assert MARKER not in repr(device.status()) + device.metrics_text()

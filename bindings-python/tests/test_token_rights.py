@@ -91,7 +91,7 @@ def test_a_connected_device_gains_and_loses_databases(fleet: Fleet, phone: Node)
     fleet.server.update_token("phone", databases=[ANN, SOUTH])
     # No commit and no call to the cluster prompts it.
     until(lambda: phone.databases() == [PRICES, SOUTH, ANN])
-    assert refusal(north.execute, INSERT, ["late"]) == "FORBIDDEN_DATABASE"
+    assert refusal(north.execute, INSERT, ["late"]) == "CONFIG_DATABASE_UNKNOWN"
     phone.database(SOUTH).execute(INSERT, ["from the phone"])
     phone.outbox.flush()
     fleet.server.database(SOUTH).execute(INSERT, ["from the server"])

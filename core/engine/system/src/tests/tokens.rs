@@ -19,16 +19,21 @@ pub(super) fn issue(r: &mut Replica, key: u8, may_write: bool) -> Device {
     Device { id: id.cast_unsigned(), name, key_hash }
 }
 
+fn write(r: &mut Replica, device: &Device) -> CommandResult {
+    r.write(Receipt { device: Some(device.clone()), ..r.receipt() })
+}
+
 fn may_write(r: &mut Replica, device: &Device) -> bool {
-    let result = r.write(Receipt { device: Some(device.clone()), ..r.receipt() });
-    result.inspect_err(|error| assert_eq!(error.code().as_str(), "FORBIDDEN_TOKEN")).is_ok()
+    write(r, device)
+        .inspect_err(|error| assert_eq!(error.code().as_str(), "FORBIDDEN_TOKEN"))
+        .is_ok()
 }
 
 #[test]
 fn a_token_ends_when_it_is_replaced_expires_or_is_revoked() {
     let mut r = Replica::new();
     let reader = issue(&mut r, 0, false);
-    assert!(!may_write(&mut r, &reader));
+    assert_eq!(code(write(&mut r, &reader)), "FORBIDDEN_RIGHTS");
     let [old, new] = [1, 2].map(|key| issue(&mut r, key, true));
     r.reopen();
     assert!(old.id == new.id && !may_write(&mut r, &old) && may_write(&mut r, &new));
@@ -72,17 +77,17 @@ fn an_update_applies_to_the_next_write() {
     let list = |names: &[&str]| {
         Some(Patterns { patterns: names.iter().map(|name| (*name).to_owned()).collect() })
     };
-    for (update, is_allowed) in [
-        (UpdateToken { read_only: list(&["main"]), ..Default::default() }, false),
-        (UpdateToken { may_write: Some(true), ..Default::default() }, false),
-        (UpdateToken { read_only: list(&[]), ..Default::default() }, true),
-        (UpdateToken { may_write: Some(false), ..Default::default() }, false),
-        (UpdateToken { may_write: Some(true), ..Default::default() }, true),
-        (UpdateToken { databases: list(&["other"]), ..Default::default() }, false),
+    for (update, expected) in [
+        (UpdateToken { read_only: list(&["main"]), ..Default::default() }, "FORBIDDEN_RIGHTS"),
+        (UpdateToken { may_write: Some(true), ..Default::default() }, "FORBIDDEN_RIGHTS"),
+        (UpdateToken { read_only: list(&[]), ..Default::default() }, "ok"),
+        (UpdateToken { may_write: Some(false), ..Default::default() }, "FORBIDDEN_RIGHTS"),
+        (UpdateToken { may_write: Some(true), ..Default::default() }, "ok"),
+        (UpdateToken { databases: list(&["other"]), ..Default::default() }, "FORBIDDEN_DATABASE"),
     ] {
         let update = UpdateToken { name: device.name.clone(), ..update };
         r.command(Action::UpdateToken(update.clone())).unwrap();
-        assert_eq!(may_write(&mut r, &device), is_allowed, "{update:?}");
+        assert_eq!(code(write(&mut r, &device)), expected, "{update:?}");
     }
 }
 
