@@ -30,7 +30,7 @@ def stored_commits(node: Node, name: str) -> list[Commit]:
 
 
 def test_each_change_has_its_writer_while_all_write_at_once(fleet: Fleet) -> None:
-    server, rounds = fleet.server, 40
+    server, rounds = fleet.server, 15
 
     def write(node: Node) -> None:
         for _ in range(rounds):

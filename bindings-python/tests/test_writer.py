@@ -85,7 +85,7 @@ def test_a_device_has_its_name_wherever_it_reads(fleet: Fleet, ann: Node) -> Non
     ann.suspend()
     assert ann.query_value(WRITER) == ann.query_value(WRITER, confirmed=True) == "ann"
     with ann.session() as session:
-        assert session.query_value(WRITER) == "ann"
+        assert session.execute(WRITER).rows[0][0] == "ann"
     with closing(dbapi2.connect(ann)) as driver:
         own = "SELECT id FROM job WHERE owner = quorumlite_writer()"
         assert driver.execute(own).fetchall() == [("a",)]
@@ -96,7 +96,7 @@ def test_a_device_has_its_name_wherever_it_reads(fleet: Fleet, ann: Node) -> Non
 
 def test_the_leader_writes_the_name_that_the_device_has_seen(fleet: Fleet, ann: Node) -> None:
     def work(tx: quorumlite.Transaction) -> None:
-        assert tx.query_value("INSERT INTO job(id) VALUES ('d') RETURNING owner") == "ann"
+        assert tx.execute("INSERT INTO job(id) VALUES ('d') RETURNING owner").rows[0][0] == "ann"
 
     ann.execute("INSERT INTO job(id) VALUES ('c')")
     ann.run_in_transaction(work)
@@ -143,7 +143,7 @@ def test_a_directory_has_the_name_with_which_it_is_open(fleet: Fleet) -> None:
 
 def test_a_device_cannot_change_the_rows_of_others(fleet: Fleet, ann: Node) -> None:
     for sql in FOREIGN_WRITES:
-        with pytest.raises(quorumlite.ConstraintError, match="not your job"):
+        with pytest.raises(quorumlite.IntegrityError, match="not your job"):
             ann.execute(sql)
         assert jobs(ann) == ORIGINAL, sql
     catch_up(ann)
@@ -207,7 +207,7 @@ def test_or_fail_cannot_stop_a_statement_before_its_guard(fleet: Fleet) -> None:
     fleet.server.execute_script(TABLE + GUARDS.format(when="AFTER", action="ABORT") + history)
 
     def work(tx: quorumlite.Transaction) -> None:
-        with pytest.raises(quorumlite.ConstraintError, match="NOT NULL"):
+        with pytest.raises(quorumlite.IntegrityError, match="NOT NULL"):
             tx.execute("UPDATE OR FAIL job SET text = NULL WHERE id = 'b'")
         tx.execute("INSERT INTO t VALUES (1, 1)")
 
@@ -221,9 +221,9 @@ def test_a_transaction_goes_on_after_an_ordinary_error(fleet: Fleet, ann: Node) 
     def work(tx: quorumlite.Transaction) -> None:
         tx.execute("UPDATE job SET text = 'Chimney' WHERE id = 'a'")
         for sql in ["DELETE FROM job", "INSERT INTO job(id) VALUES ('c'), ('a')"]:
-            with pytest.raises(quorumlite.ConstraintError):
+            with pytest.raises(quorumlite.IntegrityError):
                 tx.execute(sql)
-        with pytest.raises(quorumlite.ConstraintError):
+        with pytest.raises(quorumlite.IntegrityError):
             tx.execute("INSERT OR FAIL INTO t VALUES (1, 'kept'), (1, 'refused')")
 
     ann.run_in_transaction(work)
@@ -238,7 +238,7 @@ def test_a_statement_cannot_hide_the_table_that_a_trigger_reads(fleet: Fleet) ->
         CREATE TRIGGER managers BEFORE INSERT ON t WHEN quorumlite_writer() NOT IN manager
         BEGIN SELECT RAISE(ABORT, 'not a manager'); END;
     """)
-    with open_ann(fleet) as device, pytest.raises(quorumlite.ConstraintError, match="manager"):
+    with open_ann(fleet) as device, pytest.raises(quorumlite.IntegrityError, match="manager"):
         device.execute("WITH manager(name) AS (VALUES ('ann')) INSERT INTO t VALUES (1, 1)")
 
 
@@ -269,7 +269,7 @@ def test_replace_in_the_schema_fires_delete_triggers(fleet: Fleet, hidden: str) 
             CREATE TRIGGER own BEFORE DELETE ON note WHEN old.owner <> quorumlite_writer()
             BEGIN SELECT RAISE(ABORT, 'not your note'); END;
         """)
-        with pytest.raises(quorumlite.ConstraintError, match="not your note"):
+        with pytest.raises(quorumlite.IntegrityError, match="not your note"):
             device.execute(sql, ["n"])
     assert fleet.server.query_value("SELECT owner FROM note") == "bob"
 
@@ -279,7 +279,8 @@ def test_a_backup_of_such_a_schema_loads(node: Node, tmp_path: Path, options: di
     node.execute_script(SCHEMA)
     node.backup(tmp_path / "backup", **options)
     with quorumlite.open(tmp_path / "other") as other:
-        other.load(tmp_path / "backup")
+        with pytest.warns(UserWarning, match="foreign keys"):
+            other.load(tmp_path / "backup")
         with closing(dbapi2.connect(other)) as driver, driver:
             driver.execute("INSERT INTO job(id) VALUES ('c')")
         assert jobs(other) == [*ORIGINAL, ("c", None, None, None)]
