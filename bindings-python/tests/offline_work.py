@@ -45,7 +45,7 @@ def job(database: quorumlite.Database) -> Rows:
 
 def contents(database: quorumlite.Database) -> dict[str, Rows]:
     names = "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = 'table'"
-    tables = [row[0] for row in database.query(names)]
+    tables = [row[0].replace('"', '""') for row in database.query(names)]
     return {name: sorted(rows(database, f'SELECT * FROM "{name}"'), key=repr) for name in tables}
 
 

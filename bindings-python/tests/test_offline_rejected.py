@@ -222,8 +222,8 @@ AGAIN = {
         """,
         [EDIT, "INSERT INTO log(text) VALUES ('x')", "INSERT INTO search VALUES ('y')"],
         THEIR_EDIT,
-        "SELECT * FROM log, search",
-        [(1, "x", "y")],
+        "SELECT log.text, search.text FROM log, search",
+        [("x", "y")],
     ),
 }
 
