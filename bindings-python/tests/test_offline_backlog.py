@@ -2,15 +2,17 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from conftest import HANG, Fleet
 
 WRITES = 800
-# The outbox sends 128 KiB at a time, so these take about 25 commits.
+# The outbox sends 128 KiB at a time, so these take dozens of commits.
 TEXT = "x" * 4000
 # Each run has another result, and is therefore delivered.
 EVERY_RUN = "SELECT count(*), random() FROM note"
 
 
+@pytest.mark.slow
 def test_a_live_query_does_not_run_for_each_commit_of_a_backlog(fleet: Fleet) -> None:
     fleet.server.execute("CREATE TABLE note(id TEXT PRIMARY KEY, text TEXT)")
     token = fleet.server.issue_token("phone", rights="write")
