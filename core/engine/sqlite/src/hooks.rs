@@ -191,7 +191,7 @@ unsafe extern "C" fn authorize(
         accessor: accessor.as_deref(),
         is_running: access.is_none(),
     };
-    if let Some(access) = access.as_mut() {
+    if let Some(access) = access.as_mut().filter(|_| !action.is_in_watch()) {
         access.note(&action);
         if let Some(uses) = hooks.uses.borrow_mut().as_mut() {
             uses.extend(TableUse::of(&action));

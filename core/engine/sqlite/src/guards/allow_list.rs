@@ -12,7 +12,6 @@ use crate::authorizer::Action;
 use crate::error::convert;
 use crate::functions::SET_ROWID;
 use crate::policy::Scope;
-use crate::row_changes::is_watch;
 use crate::sql::{BEFORE_TABLE, begins_with, has_keyword, is_one_of, tokens, unquote};
 
 /// SQLite's scalar, date, aggregate and window functions.
@@ -96,7 +95,7 @@ impl Unlisted {
         match action.code {
             // The record of a session's transaction has this call. It affects only that request.
             ffi::SQLITE_FUNCTION if scope == Scope::Replay && second == SET_ROWID => Ok(()),
-            ffi::SQLITE_FUNCTION if is_watch(action) => Ok(()),
+            ffi::SQLITE_FUNCTION if action.is_call_of_watch() => Ok(()),
             ffi::SQLITE_FUNCTION => self.check_function(second),
             ffi::SQLITE_CREATE_VTABLE => self.check_table(second),
             ffi::SQLITE_READ | ffi::SQLITE_INSERT | ffi::SQLITE_UPDATE | ffi::SQLITE_DELETE => {

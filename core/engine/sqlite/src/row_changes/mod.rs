@@ -22,7 +22,7 @@ use quorumlite_base::value::Value;
 pub(crate) use self::audit::{Audit, Auditor};
 pub use self::reapply::Reapplied;
 pub use self::recording::{Footprint, Recording};
-pub(crate) use self::watch::{Watching, is_watch};
+pub(crate) use self::watch::Watching;
 
 /// The most rows that one write may change.
 pub const MAX_CHANGED_ROWS: usize = 500_000;

@@ -175,9 +175,16 @@ fn calls<'a>(
     calls
 }
 
-/// Whether `action` is a call of the function in one of the triggers.
-pub(crate) fn is_watch(action: &Action<'_>) -> bool {
-    action.second == Some(NAME) && action.accessor.is_some_and(|name| name.starts_with(NAME))
+impl Action<'_> {
+    /// Whether it comes from one of the triggers, and so is no part of what its statement does.
+    pub(crate) fn is_in_watch(&self) -> bool {
+        let only_reads = !self.changes_rows();
+        only_reads && self.accessor.is_some_and(|name| name.starts_with(NAME))
+    }
+
+    pub(crate) fn is_call_of_watch(&self) -> bool {
+        self.second == Some(NAME) && self.is_in_watch()
+    }
 }
 
 impl Watching {
