@@ -334,6 +334,7 @@ def test_a_write_that_changes_too_much_stores_nothing(work: Work, count: int, se
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_a_write_of_the_most_rows_is_applied(work: Work) -> None:
     work.go_offline(MESSAGES).execute(insert_numbers(500_000, "1, i, ''"))
     assert (work.synchronize(), work.office.query_value(MESSAGE_COUNT)) == ({}, 500_000)
