@@ -4,7 +4,15 @@ import shutil
 from pathlib import Path
 
 import project
-from android_package import JAVA, class_path, compile_kotlin, jar_setting, resolve, room_driver
+from android_package import (
+    JAVA,
+    class_path,
+    compile_kotlin,
+    jar_setting,
+    java_home,
+    resolve,
+    room_driver,
+)
 from mobile_toolchain import BUILD
 from project import ROOT, run, say
 
@@ -33,6 +41,7 @@ def generate() -> Path:
         "jvm-target": jar_setting("android.release"),
         "language-version": "2.3",
         "api-version": "2.3",
+        "jdk-home": java_home(),
         "source-roots": SCHEMA,
         "libraries": class_path(resolve(ROOM_JVM)),
         "project-base-dir": SOURCES,
@@ -42,7 +51,8 @@ def generate() -> Path:
     for kind in ("class", "java", "kotlin", "resource"):
         settings[f"{kind}-output-dir"] = folder / kind
     options = [f"-{name}={value}" for name, value in settings.items()]
-    ksp = ["-cp", class_path(resolve(KSP)), "com.google.devtools.ksp.cmdline.KSPJvmMain"]
+    ksp = ["--sun-misc-unsafe-memory-access=allow", "-cp", class_path(resolve(KSP))]
+    ksp += ["com.google.devtools.ksp.cmdline.KSPJvmMain"]
     run(*JAVA, *ksp, *options, class_path(resolve(ROOM_COMPILER)))
     return folder / "kotlin"
 

@@ -27,6 +27,11 @@ JAR = KOTLIN / f"target/quorumlite-{project.version()}.jar"
 JAVA = ["java", "--enable-native-access=ALL-UNNAMED", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 
 
+def java_home() -> Path:
+    command = ["sh", "-c", "java -XshowSettings:properties -version 2>&1"]
+    return Path(re.search(r"java\.home = (.+)", run(*command, capture=True))[1])
+
+
 def jar_setting(name):
     """The content of the first such element in the jar's pom."""
     return re.search(rf"<{name}>(.+?)</{name}>", (KOTLIN / "pom.xml").read_text(), re.S)[1]

@@ -5,7 +5,6 @@ import plistlib
 import re
 import shutil
 import zlib
-from pathlib import Path
 
 import android_example as example
 import mobile_toolchain
@@ -23,6 +22,7 @@ from android_package import (
     extract,
     jar_setting,
     jars,
+    java_home,
     read_zip,
     resolve,
     room_driver,
@@ -126,7 +126,7 @@ def check_api_level(aar):
 
 def java_library():
     """The JDK's core classes. With the whole JDK, R8 would not notice uses of java.awt."""
-    home, folder = Path(shutil.which("javac")).resolve().parents[1], BUILD / "java"
+    home, folder = java_home(), BUILD / "java"
     shutil.rmtree(folder, ignore_errors=True)
     only = ["--include", r"regex:/java\.(base|logging)/.+/.+\.class"]
     run(home / "bin/jimage", "extract", "--dir", folder, *only, home / "lib/modules")
