@@ -172,6 +172,15 @@ def test_an_equal_insert_without_a_key_is_another_row(work: Work, table: str) ->
     assert rows(work.office, "SELECT text FROM line") == [("tea",)]
 
 
+def test_a_row_is_not_doubled_after_its_deletion_was_rejected(work: Work) -> None:
+    phone = work.go_offline("CREATE TABLE tag(name); INSERT INTO tag VALUES ('urgent')")
+    delete = phone.execute("DELETE FROM tag")
+    insert = phone.execute("INSERT INTO tag VALUES ('urgent')")
+    work.office.execute("INSERT INTO tag VALUES ('paid')")
+    assert work.synchronize() == {delete.outbox_id: CONFLICT, insert.outbox_id: DEPENDENCY}
+    assert rows(work.office, "SELECT name FROM tag ORDER BY name") == [("paid",), ("urgent",)]
+
+
 def test_a_write_after_the_rejection_does_not_depend_on_it(work: Work) -> None:
     write = work.go_offline().execute(EDIT)
     work.office.execute(THEIR_EDIT)

@@ -67,8 +67,9 @@ impl Rejections {
         requires: &[Requirement],
     ) -> Option<u64> {
         let Some(footprint) = footprint else { return self.unmet(requires) };
-        let used = || footprint.changed.iter().chain(&footprint.referred);
-        let changed = used().filter_map(|row| self.changed.get(row));
+        // An insert may take the place of a row whose deletion was rejected.
+        let used = footprint.changed.iter().chain(&footprint.referred).chain(&footprint.inserted);
+        let changed = used.filter_map(|row| self.changed.get(row));
         let for_any = if footprint.deletes { &self.all } else { &self.of_schema };
         let mut causes = self.inserters(footprint).chain(changed).chain([for_any]).flatten();
         causes.find(|id| footprint.unseen.binary_search(id).is_err()).copied()
