@@ -6,6 +6,7 @@ mod statements;
 use std::sync::{LazyLock, Mutex, MutexGuard};
 
 use quorumlite::{Consistency, ErrorKind, Migration, Node, OutboxWrite, Result, Statement, params};
+use quorumlite_system::CONFLICTS_FEATURE_VERSION;
 use tokio::time::sleep;
 
 use super::client::{self, Client};
@@ -20,8 +21,6 @@ use crate::world::world;
 
 /// The devices' tokens cover it.
 pub const DATABASE: &str = "till/jobs";
-/// Until this feature version is active, a leader may run offline writes unchecked.
-const FEATURE_VERSION: u32 = 3;
 
 #[derive(Default)]
 struct History {
@@ -55,7 +54,8 @@ async fn open(machine: usize, node: &Node) -> Option<Client> {
 }
 
 async fn create(machine: usize, node: &Node) -> Option<()> {
-    if node.status().ok()?.feature_version < FEATURE_VERSION {
+    // Until then, a leader may run offline writes unchecked.
+    if node.status().ok()?.feature_version < CONFLICTS_FEATURE_VERSION {
         return None;
     }
     let client = Client::new(machine, node.clone()).expecting(&[ErrorKind::Config]);
