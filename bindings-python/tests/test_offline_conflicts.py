@@ -37,6 +37,19 @@ ODD_NAMES = """
 """
 ODD_EDIT = """UPDATE "a ""b'" SET [select] = 2"""
 SEARCH = "CREATE VIRTUAL TABLE search USING fts5(text); INSERT INTO search VALUES ('old');"
+PARTS = """
+    CREATE TABLE part(id PRIMARY KEY, job REFERENCES job ON DELETE SET NULL);
+    INSERT INTO part VALUES (1, 'a');
+"""
+NESTED_VIEWS = """
+    CREATE VIEW inner_jobs AS SELECT id, text FROM job;
+    CREATE TRIGGER add_inner INSTEAD OF INSERT ON inner_jobs
+    BEGIN INSERT INTO job(id, text) VALUES (new.id, new.text); END;
+    CREATE VIEW outer_jobs AS SELECT id, text FROM job;
+    CREATE TRIGGER add_outer INSTEAD OF INSERT ON outer_jobs
+    BEGIN INSERT OR REPLACE INTO inner_jobs VALUES (new.id, new.text); END;
+"""
+MANY_LINES = NO_KEY + "INSERT INTO line SELECT 'b', value FROM json_each('[1,2,3,4,5,6,7,8]');"
 UPSERT = """
     INSERT INTO job(id, text) VALUES ('a', 'mine') ON CONFLICT DO UPDATE SET text = excluded.text
 """
@@ -109,6 +122,24 @@ CONFLICTS = {
     "odd names": (ODD_NAMES, ODD_EDIT, ODD_EDIT.replace("2", "3")),
     "no key, other column": (NO_KEY, "UPDATE line SET text = 'b'", "UPDATE line SET n = 2"),
     "no key, second equal row": (NO_KEY, "DELETE FROM line", "INSERT INTO line VALUES ('a', 1)"),
+    "no key, insert that is skipped beside an equal row": (
+        JOBS + NO_KEY,
+        "INSERT INTO line SELECT id, n FROM job WHERE id = 'a' AND state = 'open'",
+        CANCEL,
+    ),
+    "no key, delete of many that spares a row": (
+        JOBS + MANY_LINES,
+        "DELETE FROM line WHERE text IN (SELECT id FROM job WHERE state = 'open')",
+        "UPDATE job SET state = 'done' WHERE id = 'b'",
+    ),
+    "counter in a deleted row": (JOBS, COUNT.replace("'c'", "'a'"), DELETE),
+    "toggle": (JOBS, "UPDATE job SET n = 1 - n", "UPDATE job SET n = 0"),
+    "replace through two views": (
+        JOBS + NESTED_VIEWS,
+        "INSERT INTO outer_jobs VALUES ('a', 'mine')",
+        THEIR_EDIT,
+    ),
+    "child that has moved": (JOBS + PARTS, DELETE, "UPDATE part SET job = 'b'"),
     "virtual table": (SEARCH, "UPDATE search SET text = 'mine'", "DELETE FROM search"),
     "last-wins is another column": (JOBS + last_wins("job.state"), EDIT, THEIR_EDIT),
     "last-wins is another table": (JOBS + last_wins("finding.*"), EDIT, THEIR_EDIT),
@@ -162,6 +193,28 @@ MERGES = {
     "trigger": (JOBS + COUNTS_EDITS, EDIT, CANCEL, A, [("mine", "cancelled", 3)]),
     "upsert and trigger": (JOBS + COUNTS_EDITS, UPSERT, CANCEL, A, [("mine", "cancelled", 3)]),
     "deleted by both": (JOBS + FINDINGS, DELETE, DELETE, A, []),
+    "deleted by both, with a child": (JOBS + PARTS, DELETE, DELETE, A, []),
+    "deleted by both in a virtual table": (
+        SEARCH,
+        "DELETE FROM search",
+        "DELETE FROM search",
+        "SELECT * FROM search",
+        [],
+    ),
+    "no key, many deleted by both": (
+        MANY_LINES,
+        "DELETE FROM line WHERE text = 'b'",
+        "DELETE FROM line WHERE text = 'b'",
+        "SELECT * FROM line",
+        [("a", 1)],
+    ),
+    "no key, equal insert that a constraint ignores": (
+        "CREATE TABLE tag(name UNIQUE)",
+        "INSERT OR IGNORE INTO tag VALUES ('x')",
+        "INSERT INTO tag VALUES ('x')",
+        "SELECT * FROM tag",
+        [("x",)],
+    ),
     "cascade to a deleted row": (JOBS + FINDINGS, DELETE, "DELETE FROM finding", A, []),
     "equal insert": (JOBS, NEW_JOB + " ON CONFLICT DO NOTHING", NEW_JOB, C, [("theirs", 1)]),
     "new key": (JOBS, "UPDATE job SET id = 'c' WHERE id = 'a'", THEIR_EDIT, C, [("theirs", 1)]),

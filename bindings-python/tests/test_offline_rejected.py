@@ -184,6 +184,24 @@ AGAIN = {
         [("mine", "open", 12)],
     ),
     "counter": ("", [EDIT, COUNT], f"{THEIR_EDIT}; {COUNT}; {COUNT}", C, [(None, 3)]),
+    "counter in somebody's row": ("", [COUNT], THEIR_JOB, C, [("theirs", 2)]),
+    "toggle": ("", ["UPDATE job SET n = 1 - n"], "UPDATE job SET n = 0", A, [("old", "open", 0)]),
+    "no row on the phone": ("", ["DELETE FROM job WHERE id = 'c'"], THEIR_JOB, C, [("theirs", 1)]),
+    "child that has moved": (
+        FINDINGS,
+        [DELETE],
+        "UPDATE finding SET job = 'b'",
+        "SELECT job.id, finding.id FROM job, finding",
+        [("b", "f")],
+    ),
+    "branch that has moved": (
+        "CREATE TABLE tree(id PRIMARY KEY, parent REFERENCES tree ON DELETE CASCADE);"
+        "INSERT INTO tree VALUES (1, NULL), (2, 1), (3, 2), (4, 1), (5, NULL);",
+        ["DELETE FROM tree WHERE id = 1"],
+        "UPDATE tree SET parent = 5 WHERE id = 2",
+        "SELECT id FROM tree ORDER BY id",
+        [(2,), (3,), (5,)],
+    ),
     "insert": ("", [NEW_JOB, EDIT], THEIR_EDIT, C, [("mine", 1)]),
     "insert of a key that is taken": (
         FINDINGS,

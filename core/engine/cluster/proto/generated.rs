@@ -71,6 +71,8 @@ pub struct ChangedColumn {
     pub is_addition: bool,
     #[prost(bool, tag = "4")]
     pub is_last_wins: bool,
+    #[prost(bool, tag = "5")]
+    pub is_only_inserted: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RowChange {
@@ -84,6 +86,8 @@ pub struct RowChange {
     /// Absent for a delete.
     #[prost(message, optional, tag = "4")]
     pub new: ::core::option::Option<RowValues>,
+    #[prost(bool, tag = "5")]
+    pub is_cascade: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RowValues {

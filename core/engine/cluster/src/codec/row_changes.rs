@@ -8,11 +8,8 @@ use super::{malformed, value_from_proto, value_to_proto};
 use crate::proto;
 
 pub(crate) fn changes_to_proto(changes: &RowChanges) -> proto::RowChanges {
-    let column = |Column { name, is_key, is_addition, is_last_wins }| proto::ChangedColumn {
-        name,
-        is_key,
-        is_addition,
-        is_last_wins,
+    let column = |Column { name, is_key, is_addition, is_only_inserted, is_last_wins }| {
+        proto::ChangedColumn { name, is_key, is_addition, is_only_inserted, is_last_wins }
     };
     let table = |ChangedTable { name, columns, has_primary_key, last_update_wins }| {
         let columns = columns.into_iter().map(column).collect();
@@ -23,6 +20,7 @@ pub(crate) fn changes_to_proto(changes: &RowChanges) -> proto::RowChanges {
         table: row.table as u32,
         old: row.old.as_deref().map(row_to_proto),
         new: row.new.as_deref().map(row_to_proto),
+        is_cascade: row.is_cascade,
     };
     proto::RowChanges {
         tables: changes.tables.iter().cloned().map(table).collect(),
@@ -31,12 +29,10 @@ pub(crate) fn changes_to_proto(changes: &RowChanges) -> proto::RowChanges {
 }
 
 pub fn changes_from_proto(changes: proto::RowChanges) -> Result<RowChanges> {
-    let column = |proto::ChangedColumn { name, is_key, is_addition, is_last_wins }| Column {
-        name,
-        is_key,
-        is_addition,
-        is_last_wins,
-    };
+    let column =
+        |proto::ChangedColumn { name, is_key, is_addition, is_only_inserted, is_last_wins }| {
+            Column { name, is_key, is_addition, is_only_inserted, is_last_wins }
+        };
     let table = |proto::ChangedTable { name, columns, has_primary_key, last_update_wins }| {
         let columns = columns.into_iter().map(column).collect();
         ChangedTable { name, columns, has_primary_key, last_update_wins }
@@ -46,6 +42,7 @@ pub fn changes_from_proto(changes: proto::RowChanges) -> Result<RowChanges> {
         table: row.table as usize,
         old: row.old.map(row_from_proto),
         new: row.new.map(row_from_proto),
+        is_cascade: row.is_cascade,
     };
     let changes = RowChanges {
         tables: changes.tables.into_iter().map(table).collect(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
+use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{Limits, Origin, Reapplied, Scope};
 
 use super::PendingWrites;
@@ -16,8 +17,10 @@ use crate::writes::check_size;
 impl PendingWrites {
     /// The rejected writes, oldest first, with what the device now has in their rows.
     pub(crate) async fn rejected(self: &Arc<Self>) -> Result<Vec<OutboxRecord>> {
-        self.with_state(|this, state| {
-            let mut records = state.store.list(WriteState::Rejected)?;
+        let mut records =
+            self.with_state(|_, state| state.store.list(WriteState::Rejected)).await?;
+        let this = self.clone();
+        env::blocking(move || {
             for record in &mut records {
                 record.found = match this.find_rows(record) {
                     Err(error) if is_gone(&error) => Vec::new(),
@@ -36,7 +39,6 @@ impl PendingWrites {
         };
         let changes = codec::changes_from_proto(changes)?;
         let mut connection = self.pool.take(&record.database, Scope::Query, Origin::Application)?;
-        // The view is computed under the lock that this call holds.
         connection.native().set_shows_pending_writes(false);
         let limits = Limits { cancel: self.closing.clone(), ..Limits::none() };
         let found =
@@ -64,10 +66,13 @@ impl PendingWrites {
             let rejected = state.store.read_rejected(id)?;
             this.replica.check_token_writes(&rejected.database)?;
             let originals = codec::statements_from_proto(rejected.statements)?;
-            let changes = codec::changes_from_proto(rejected.changes.unwrap_or_default())?;
+            let changes = rejected.changes.map(codec::changes_from_proto).transpose()?;
             let opaque = Vec::from_iter(rejected.opaque_statements.iter().map(|at| *at as usize));
-            let again = Reapplied::new(&originals, &changes, &opaque);
-            check_size(again.statements.iter().map(|it| it.size()).sum(), again.statements.len())?;
+            let again = Reapplied::new(&originals, changes.as_ref(), &opaque);
+            let bytes = again.statements.iter().map(Statement::size).sum();
+            check_size(bytes, again.statements.len()).map_err(|error| {
+                error.context("applying a write again takes a statement for each of its rows")
+            })?;
             let mut record = OutboxRecord {
                 database: rejected.database,
                 statements: again.statements.iter().map(codec::statement_to_proto).collect(),

@@ -20,8 +20,8 @@ const COLUMNS: &str = "SELECT name, pk > 0 FROM pragma_table_info(?, 'main')";
 /// A foreign key that names no column of its parent means the primary key.
 const FOREIGN_KEYS: &str = "SELECT k.id, k.\"table\", k.\"from\", \
     (SELECT name FROM pragma_table_xinfo(k.\"table\", 'main') \
-    WHERE iif(k.\"to\" IS NULL, pk = k.seq + 1, name = k.\"to\" COLLATE NOCASE)) \
-    FROM pragma_foreign_key_list(?, 'main') k ORDER BY k.id";
+    WHERE iif(k.\"to\" IS NULL, pk = k.seq + 1, name = k.\"to\" COLLATE NOCASE)), \
+    k.on_update, k.on_delete FROM pragma_foreign_key_list(?, 'main') k ORDER BY k.id";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TableKind {
@@ -36,6 +36,9 @@ pub(crate) struct ForeignKey {
     pub(crate) parent: String,
     /// Each of the child's columns, with the parent's.
     pub(crate) columns: Vec<(String, String)>,
+    /// Its actions, such as `CASCADE` or `NO ACTION`.
+    pub(crate) on_update: String,
+    pub(crate) on_delete: String,
 }
 
 impl Connection {
@@ -102,13 +105,17 @@ impl Connection {
 
     /// The foreign keys of `table` whose parents have their columns.
     pub(crate) fn foreign_keys(&mut self, table: &str) -> Result<Vec<ForeignKey>> {
-        type Part = (i64, String, String, Option<String>);
+        type Part = (i64, String, String, Option<String>, String, String);
         let parts: Vec<Part> = self.find(FOREIGN_KEYS, [table], |row| row.try_into())?;
         let foreign_key = |parts: &[Part]| {
-            let columns = parts.iter().map(|(_, _, own, its)| Some((own.clone(), its.clone()?)));
+            let columns =
+                parts.iter().map(|(_, _, own, its, ..)| Some((own.clone(), its.clone()?)));
+            let (_, parent, _, _, on_update, on_delete) = parts[0].clone();
             Some(ForeignKey {
-                parent: parts[0].1.clone(),
+                parent,
                 columns: columns.collect::<Option<_>>()?,
+                on_update,
+                on_delete,
             })
         };
         Ok(parts.chunk_by(|earlier, later| earlier.0 == later.0).filter_map(foreign_key).collect())

@@ -1,56 +1,79 @@
 //! Additions, such as `n = n - 1`, which may meet another value than their device has seen.
 //!
-//! The text only proposes a column. Its values decide, so a wrong proposal overwrites nothing.
+//! The text only proposes a column. The leader also compares the amounts, so a wrong proposal
+//! overwrites nothing.
 
 use std::borrow::Cow;
 
 use quorumlite_base::value::Value;
 
-use crate::sql::{TokenKind, is_one_of, lex, unquote};
+use crate::sql::{is_one_of, tokens, unquote};
 
 /// What ends an assignment outside parentheses.
 const ENDS: &[&str] = &[",", ";", ")", "FROM", "WHERE", "ON", "RETURNING", "ORDER", "LIMIT"];
+/// They bind less tightly than a sum.
+const WEAKER_OPERATORS: &[&str] = &["&", "|", "<", ">", "=", "AND", "OR", "IS", "IN", "CASE"];
 
-/// The columns to which `sql` assigns a sum or a difference that has the column itself.
+/// The columns to which `sql` assigns themselves, plus or minus something else.
 pub(super) fn added_columns(sql: &str) -> Vec<Cow<'_, str>> {
-    let mut tokens = lex(sql).filter(|(kind, _)| !kind.is_blank());
+    let tokens = Vec::from_iter(tokens(sql));
     let mut columns = Vec::new();
-    while tokens.any(|(_, token)| token.eq_ignore_ascii_case("SET")) {
-        while let Some((_, target)) = tokens.next() {
-            let column = unquote(target);
-            let (adds, end) = read_assignment(&mut tokens, &column, usize::from(target == "("));
-            if adds {
-                columns.push(column);
+    for mut rest in tokens.split(|token| token.eq_ignore_ascii_case("SET")).skip(1) {
+        loop {
+            let end = outer_positions(rest, ENDS).next().unwrap_or(rest.len());
+            if let [target, "=", expression @ ..] = &rest[..end]
+                && adds_to(&unquote(target), expression)
+            {
+                columns.push(unquote(target));
             }
-            if end != "," {
-                break;
-            }
+            let [",", next @ ..] = &rest[end..] else { break };
+            rest = next;
         }
     }
     columns
 }
 
-/// Returns whether the rest of an assignment adds to `column`, and the token that ends it.
-fn read_assignment<'a>(
-    tokens: &mut impl Iterator<Item = (TokenKind, &'a str)>,
-    column: &str,
-    mut depth: usize,
-) -> (bool, &'a str) {
-    let mut has_column = false;
-    let mut has_sign = false;
-    for (kind, token) in tokens {
-        match token {
-            _ if depth == 0 && is_one_of(token, ENDS) => return (has_column && has_sign, token),
-            "(" => depth += 1,
-            ")" => depth -= 1,
-            "+" | "-" => has_sign = true,
-            _ => {
-                let is_name = matches!(kind, TokenKind::Word | TokenKind::QuotedName);
-                has_column |= is_name && unquote(token).eq_ignore_ascii_case(column);
-            }
-        }
+/// Whether `expression` is a sum that has `column` once, as a whole term with a plus.
+fn adds_to(column: &str, expression: &[&str]) -> bool {
+    if outer_positions(expression, WEAKER_OPERATORS).next().is_some() {
+        return false;
     }
-    (has_column && has_sign, "")
+    let mut starts = vec![0];
+    starts.extend(outer_positions(expression, &["+", "-"]));
+    starts.push(expression.len());
+    let terms = starts.windows(2).map(|bounds| &expression[bounds[0]..bounds[1]]);
+    let mut own = terms.filter(|term| has_column(column, term));
+    let (Some(term), None) = (own.next(), own.next()) else { return false };
+    let is_sum = starts.len() > 2;
+    match term.strip_prefix(&["+"]).unwrap_or(term) {
+        ["(", inner @ .., ")"] if outer_positions(inner, &[")"]).next().is_none() => {
+            adds_to(column, inner)
+        }
+        [_] | [_, ".", _] => is_sum,
+        [function, "(", _, ",", "0", ")"] | [function, "(", _, ".", _, ",", "0", ")"] => {
+            is_sum && is_one_of(function, &["coalesce", "ifnull"])
+        }
+        _ => false,
+    }
+}
+
+/// In an upsert, `excluded.n` is the amount.
+fn has_column(column: &str, term: &[&str]) -> bool {
+    (0..term.len()).any(|at| {
+        let is_new =
+            matches!(term[..at], [.., table, "."] if is_one_of(&unquote(table), &["excluded"]));
+        !is_new && !term[at].starts_with('\'') && unquote(term[at]).eq_ignore_ascii_case(column)
+    })
+}
+
+/// The positions of those `tokens` outside parentheses that are among the `wanted` ones.
+fn outer_positions(tokens: &[&str], wanted: &[&str]) -> impl Iterator<Item = usize> {
+    let mut depth = 0_i64;
+    (0..tokens.len()).filter(move |at| {
+        let is_outer = depth == 0;
+        depth += i64::from(tokens[*at] == "(") - i64::from(tokens[*at] == ")");
+        is_outer && is_one_of(tokens[*at], wanted)
+    })
 }
 
 /// Whether both pairs of an old and a new number differ by the same amount. NULL counts as 0.
@@ -96,6 +119,9 @@ mod tests {
             ("UPDATE t SET (a, b) = (a + 1, 2), n = n + 1", &["n"]),
             ("BEGIN UPDATE t SET a = a + 1; UPDATE u SET b = b - 1; END", &["a", "b"]),
             ("UPDATE t SET a = coalesce(?, a), b = 'b' - 1, c = c || '-'", &[]),
+            ("UPDATE t SET a = ((t.a + 1) - 2), b = -1 + b, c = (c + 1) * 2", &["a", "b"]),
+            ("UPDATE t SET a = 1 - a, b = -b, c = c * 2 + 1, d = d + d, e = e + 1 > 5", &[]),
+            ("UPDATE t SET a = excluded.a + 1, b = max(b - 1, 0), c = c", &[]),
             ("UPDATE t SET", &[]),
         ] {
             assert_eq!(added_columns(sql), columns, "{sql}");

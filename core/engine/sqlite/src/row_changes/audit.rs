@@ -16,7 +16,7 @@ use crate::access::Control;
 use crate::batch::Request;
 use crate::connection::{Connection, Limits, Outcome};
 use crate::error::locate;
-use crate::sql::{begins_with, is_definition};
+use crate::sql::{Pragma, begins_with, is_definition};
 
 /// What becomes of the rows that a write changes.
 pub(crate) enum Audit<'a> {
@@ -55,6 +55,11 @@ impl<'a> Auditor<'a> {
     ) -> Result<Outcome> {
         let statements = self.request.statements;
         let statement = &statements[position];
+        if let Audit::Record(recording) = &mut self.audit
+            && changes_more_than_rows(&statement.sql)
+        {
+            recording.opaque_statements.push(position);
+        }
         if is_definition(&statement.sql) {
             connection.drop_watches()?;
             connection.configure(statement.settings)?;
@@ -98,8 +103,8 @@ impl<'a> Auditor<'a> {
         seen.rows = merge(&plan, seen.rows);
         // A statement that changes a virtual table directly changes nothing else.
         if matches!(&plan.watches[..], [only] if only.is_counting()) && seen.rows.is_empty() {
-            let row =
-                RowChange { old: Some(Vec::new()), new: Some(Vec::new()), ..RowChange::default() };
+            let new = (!plan.deletes_from_virtual_table).then(Vec::new);
+            let row = RowChange { old: Some(Vec::new()), new, ..RowChange::default() };
             seen.rows = vec![row; (outcome.rows_affected as usize).min(MAX_CHANGED_ROWS + 1)];
         }
         match &mut self.audit {
@@ -110,6 +115,11 @@ impl<'a> Auditor<'a> {
         .map_err(located)?;
         Ok(outcome)
     }
+}
+
+/// Whether `sql` changes something other than rows.
+fn changes_more_than_rows(sql: &str) -> bool {
+    is_definition(sql) || Pragma::of(sql).is_some_and(|it| it.is_stored() && it.argument.is_some())
 }
 
 /// Leaves one change for each primary key, such as an update for the two of a REPLACE.

@@ -16,6 +16,8 @@ use super::watch::Seen;
 use super::{ChangedTable, Column, RowChange, RowChanges};
 use crate::connection::{Connection, Limits};
 
+const UNIQUE_INDEXES: &str = "SELECT name FROM pragma_index_list(?, 'main') WHERE \"unique\"";
+
 /// How a statement differs from what it did on its device.
 pub(super) enum Mismatch<'a> {
     TooMany,
@@ -69,7 +71,7 @@ impl Connection {
             let tables = self.match_columns(&changes.tables[table], here)?;
             *rows = tables.compare_rows(rows, found).map_err(conflict)?;
         }
-        for (table, rows) in expected {
+        for (table, rows) in expected.into_iter().filter(|(_, rows)| !rows.is_empty()) {
             self.check_untouched(&changes.tables[table], &rows, limits)?;
         }
         Ok(())
@@ -97,25 +99,32 @@ impl Connection {
         rows: &[&RowChange],
         limits: &Limits,
     ) -> Result<()> {
-        if rows.is_empty() {
-            return Ok(());
+        let missing = || Err(conflict(Mismatch::MissingRow(&table.name)));
+        let is_insert = |row: &&RowChange| row.old.is_none();
+        // Without a constraint, an equal row is another one, and no reason to ignore an insert.
+        if !table.has_primary_key
+            && rows.iter().any(is_insert)
+            && self.find_texts(UNIQUE_INDEXES, [&table.name])?.is_empty()
+        {
+            return missing();
         }
-        let finder = self.finder(table)?;
-        for row in rows {
-            let found = self.find_row(&finder, row, limits)?;
-            match (&row.old, &row.new, &found) {
-                (Some(_), None, None) => {}
-                (None, Some(wanted), Some(found)) => {
-                    let mut values = table.columns.iter().zip(wanted.iter().zip(found));
-                    // The key may differ in a way that its collation ignores.
+        for (row, found) in rows.iter().zip(self.find_rows_of(table, rows, limits)?) {
+            let may_be_untouched = row.old.is_none() || row.is_cascade;
+            match (&row.new, found) {
+                (None, None) => {}
+                (Some(_), None) if row.is_cascade => {}
+                (Some(wanted), Some(found)) if may_be_untouched => {
+                    let mut values = table.columns.iter().zip(wanted.iter().zip(&found));
+                    // An insert's key may differ in a way that its collation ignores.
                     let differs = |(column, (wanted, found)): &(&Column, (&Value, &Value))| {
-                        !column.is_key && !column.is_last_wins && !is_same(wanted, found)
+                        let is_exempt = column.is_last_wins || column.is_key && !row.is_cascade;
+                        !is_exempt && !is_same(wanted, found)
                     };
                     if let Some((column, _)) = values.find(differs) {
                         return Err(conflict(Mismatch::Value(&table.name, &column.name)));
                     }
                 }
-                _ => return Err(conflict(Mismatch::MissingRow(&table.name))),
+                _ => return missing(),
             }
         }
         Ok(())
@@ -182,7 +191,7 @@ impl<'a> Tables<'a> {
                     if column.is_addition {
                         return adds_the_same(change, [null, &new[here]]);
                     }
-                    is_same(change[0], change[1])
+                    is_same(change[0], change[1]) && is_same(change[1], &new[here])
                 })
             }
             _ => Err(Mismatch::MissingRow(&self.here.name)),

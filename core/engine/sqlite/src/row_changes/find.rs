@@ -1,10 +1,13 @@
 //! Looks up the rows that a device has recorded, in a schema that may have changed since.
 
+use std::collections::BTreeMap;
+
 use quorumlite_base::error::Result;
 use quorumlite_base::value::Value;
 use rusqlite::types::{Null, ToSql};
 use rusqlite::{OptionalExtension, params_from_iter};
 
+use super::fingerprint::row_id;
 use super::watch::value_of;
 use super::{ChangedTable, Column, RowChange, RowChanges};
 use crate::connection::{Connection, Limits};
@@ -14,65 +17,59 @@ use crate::sql::quote;
 const COLUMNS: &str = "SELECT name FROM pragma_table_xinfo(?, 'main')";
 const DEFAULT: &str =
     "SELECT dflt_value FROM pragma_table_info(?, 'main') WHERE name = ? AND dflt_value NOT NULL";
+/// Without a primary key, each lookup may read the whole table. So more rows share one scan.
+const MAX_LOOKUPS_WITHOUT_KEY: usize = 4;
 
-/// The query for a row of one table.
-pub(super) struct Finder<'a> {
-    table: &'a ChangedTable,
-    /// `None` if the table or a part of its key no longer exists.
-    sql: Option<String>,
-}
+/// The values of a row, if it exists.
+type Found = Option<Vec<Value>>;
 
 impl Connection {
     /// For each row of `changes`, the values that the row with its key has now, if there is one. A
-    /// column that no longer exists is NULL.
-    pub fn find_rows(
-        &mut self,
-        changes: &RowChanges,
-        limits: &Limits,
-    ) -> Result<Vec<Option<Vec<Value>>>> {
-        self.run("BEGIN", limits)?;
-        let mut find_all = || {
-            self.call(limits, |this| this.check_schema())?;
-            let finders = changes.tables.iter().map(|table| self.finder(table));
-            let finders = finders.collect::<Result<Vec<_>>>()?;
-            changes.rows.iter().map(|row| self.find_row(&finders[row.table], row, limits)).collect()
-        };
-        let found = find_all();
-        self.roll_back()?;
-        found
-    }
-
-    pub(super) fn finder<'a>(&mut self, table: &'a ChangedTable) -> Result<Finder<'a>> {
-        let names = self.find_texts(COLUMNS, [&table.name])?;
-        let exists = |column: &Column| names.iter().any(|it| it.eq_ignore_ascii_case(&column.name));
-        let mut values = String::new();
-        let mut condition = String::new();
-        for column in &table.columns {
-            let name = if exists(column) { quote(&column.name) } else { "NULL".to_owned() };
-            values += &format!("{name}, ");
-            if column.is_key {
-                condition += &format!("{name} IS ? AND ");
+    /// column that no longer exists is NULL. An insert without a primary key has no such row.
+    pub fn find_rows(&mut self, changes: &RowChanges, limits: &Limits) -> Result<Vec<Found>> {
+        let mut by_table = BTreeMap::<usize, Vec<usize>>::new();
+        for (position, row) in changes.rows.iter().enumerate() {
+            if row.old.is_some() || changes.tables[row.table].has_primary_key {
+                by_table.entry(row.table).or_default().push(position);
             }
         }
-        let sql = format!("SELECT {values}1 FROM main.{} WHERE {condition}1", quote(&table.name));
-        let has_key = table.columns.iter().all(|column| !column.is_key || exists(column));
-        Ok(Finder { table, sql: (has_key && !names.is_empty()).then_some(sql) })
+        let mut all = vec![None; changes.rows.len()];
+        self.run("BEGIN", limits)?;
+        let found = by_table.into_iter().try_for_each(|(table, positions)| {
+            self.call(limits, |this| this.check_schema())?;
+            let rows = Vec::from_iter(positions.iter().map(|at| &changes.rows[*at]));
+            let found = self.find_rows_of(&changes.tables[table], &rows, limits)?;
+            positions.into_iter().zip(found).for_each(|(at, found)| all[at] = found);
+            Ok(())
+        });
+        self.roll_back()?;
+        found.map(|()| all)
     }
 
-    pub(super) fn find_row(
+    /// Finds none if the table or a part of its key no longer exists, or if it is a virtual one.
+    pub(super) fn find_rows_of(
         &mut self,
-        Finder { table, sql }: &Finder<'_>,
-        row: &RowChange,
+        table: &ChangedTable,
+        rows: &[&RowChange],
         limits: &Limits,
-    ) -> Result<Option<Vec<Value>>> {
-        let Some(sql) = sql else { return Ok(None) };
-        let key = params_from_iter(table.key(row.first_values()).map(parameter));
-        let values = |found: &rusqlite::Row<'_>| {
-            (0..table.columns.len()).map(|at| found.get_ref(at).map(value_of)).collect()
-        };
+    ) -> Result<Vec<Found>> {
+        let names = self.find_texts(COLUMNS, [&table.name])?;
+        let exists = |column: &Column| names.iter().any(|it| it.eq_ignore_ascii_case(&column.name));
+        let key = || table.columns.iter().filter(|column| column.is_key);
+        if !table.columns.iter().any(exists) || !key().all(exists) {
+            return Ok(vec![None; rows.len()]);
+        }
+        let value = |it: &Column| if exists(it) { quote(&it.name) } else { "NULL".to_owned() };
+        let values = Vec::from_iter(table.columns.iter().map(value)).join(", ");
+        let all = format!("SELECT {values} FROM main.{}", quote(&table.name));
+        let conditions: String = key().map(|it| format!(" AND {} IS ?", quote(&it.name))).collect();
         self.with_sqlite(limits, |sqlite| {
-            let mut query = sqlite.prepare_cached(sql).map_err(convert)?;
-            query.query_row(key, values).optional().map_err(convert)
+            if table.has_primary_key || rows.len() <= MAX_LOOKUPS_WITHOUT_KEY {
+                look_up(sqlite, &format!("{all} WHERE 1{conditions}"), table, rows)
+            } else {
+                scan(sqlite, &all, table, rows)
+            }
+            .map_err(convert)
         })
     }
 
@@ -88,6 +85,41 @@ impl Connection {
             Ok(value.unwrap_or_default())
         })
     }
+}
+
+fn look_up(
+    sqlite: &rusqlite::Connection,
+    sql: &str,
+    table: &ChangedTable,
+    rows: &[&RowChange],
+) -> rusqlite::Result<Vec<Found>> {
+    let mut query = sqlite.prepare_cached(sql)?;
+    let find = |row: &&RowChange| {
+        let key = params_from_iter(table.key(row.first_values()).map(parameter));
+        query.query_row(key, |found| values_of(found, table)).optional()
+    };
+    rows.iter().map(find).collect()
+}
+
+fn scan(
+    sqlite: &rusqlite::Connection,
+    sql: &str,
+    table: &ChangedTable,
+    rows: &[&RowChange],
+) -> rusqlite::Result<Vec<Found>> {
+    let ids = Vec::from_iter(rows.iter().map(|row| row_id("", table.key(row.first_values()))));
+    let mut by_id: BTreeMap<_, Found> = ids.iter().map(|id| (*id, None)).collect();
+    for values in sqlite.prepare(sql)?.query_map([], |found| values_of(found, table))? {
+        let values = values?;
+        if let Some(found) = by_id.get_mut(&row_id("", table.key(&values))) {
+            found.get_or_insert(values);
+        }
+    }
+    Ok(ids.iter().map(|id| by_id[id].clone()).collect())
+}
+
+fn values_of(row: &rusqlite::Row<'_>, table: &ChangedTable) -> rusqlite::Result<Vec<Value>> {
+    (0..table.columns.len()).map(|at| row.get_ref(at).map(value_of)).collect()
 }
 
 fn parameter(value: &Value) -> &dyn ToSql {

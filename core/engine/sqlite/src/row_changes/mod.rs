@@ -8,6 +8,7 @@
 
 mod additions;
 mod audit;
+mod cascades;
 mod compare;
 mod find;
 mod fingerprint;
@@ -51,8 +52,10 @@ pub struct Column {
     pub name: String,
     /// It identifies the row.
     pub is_key: bool,
-    /// The statement seems to add to it, as in `n = n - 1`. Only the values can prove that.
+    /// The statement adds to it, as in `n = n - 1`.
     pub is_addition: bool,
+    /// The statement is an upsert that sets it only in a new row.
+    pub is_only_inserted: bool,
     /// The application has exempted it from all comparisons.
     pub is_last_wins: bool,
 }
@@ -66,6 +69,8 @@ pub struct RowChange {
     pub table: usize,
     pub old: Option<Vec<Value>>,
     pub new: Option<Vec<Value>>,
+    /// A foreign key action has made the change.
+    pub is_cascade: bool,
 }
 
 impl RowChanges {

@@ -79,11 +79,12 @@ impl Connection {
         let mut own = BTreeMap::<String, Operations>::new();
         let mut of_triggers = Vec::new();
         let mut texts = BTreeSet::from([statement.sql.clone()]);
-        for used in uses {
+        let inheriting = self.replacing_in_triggers(&uses)?;
+        for used in &uses {
             if used.code == ffi::SQLITE_READ || starts_with(&used.table, "sqlite_") {
                 continue;
             }
-            if !self.is_own_change(&used)? {
+            if !self.is_own_change(used)? {
                 of_triggers.push(used);
                 continue;
             }
@@ -91,7 +92,7 @@ impl Connection {
                 texts.extend(self.definition("trigger", trigger)?);
             }
             // The authorizer does not report what REPLACE deletes.
-            let replaces = self.replaces(&statement.sql, &used)?;
+            let replaces = inheriting.contains(&used) || self.replaces(&statement.sql, used)?;
             let operations = own.entry(used.table.clone()).or_default();
             operations.deletes |= replaces;
             operations.add(used);
@@ -146,7 +147,7 @@ impl Connection {
             self.add_exemptions(&mut table, operations, texts)?;
             references = self.references(&table.name)?;
         }
-        Ok(Watch::new(table, operations, &references))
+        Ok(Watch::new(table, operations, references))
     }
 
     /// The device decides them, so that the leader applies the rules of the copy that its user saw.
@@ -162,11 +163,15 @@ impl Connection {
             names.iter().any(|name| declared.iter().any(|known| known.eq_ignore_ascii_case(name)))
         };
         let added: Vec<_> = texts.iter().flat_map(|sql| added_columns(sql)).collect();
+        let is_upsert =
+            operations.inserts && !operations.deletes && !operations.assigned.is_empty();
         table.last_update_wins = is_declared("*");
         for column in table.columns.iter_mut().filter(|column| !column.is_key) {
             column.is_last_wins = is_declared(&column.name);
-            column.is_addition = operations.assigned.contains(&column.name)
-                && added.iter().any(|name| name.eq_ignore_ascii_case(&column.name));
+            let is_assigned = operations.assigned.contains(&column.name);
+            column.is_only_inserted = is_upsert && !is_assigned;
+            column.is_addition =
+                is_assigned && added.iter().any(|name| name.eq_ignore_ascii_case(&column.name));
             column.is_key = !table.has_primary_key && !column.is_last_wins && !column.is_addition;
         }
         Ok(())
@@ -194,11 +199,11 @@ impl Connection {
 }
 
 impl Operations {
-    fn add(&mut self, used: TableUse) {
+    fn add(&mut self, used: &TableUse) {
         match used.code {
             ffi::SQLITE_INSERT => self.inserts = true,
             ffi::SQLITE_DELETE => self.deletes = true,
-            _ => _ = self.assigned.insert(used.column),
+            _ => _ = self.assigned.insert(used.column.clone()),
         }
     }
 

@@ -23,11 +23,15 @@ pub struct Reapplied {
 
 impl Reapplied {
     /// For a write whose `statements` have made `changes`. The `opaque` ones run again as they are,
-    /// and so do all if there are no rows.
-    pub fn new(statements: &[Statement], changes: &RowChanges, opaque: &[usize]) -> Reapplied {
-        if changes.rows.is_empty() && opaque.is_empty() {
+    /// and so do all if nothing was recorded.
+    pub fn new(
+        statements: &[Statement],
+        changes: Option<&RowChanges>,
+        opaque: &[usize],
+    ) -> Reapplied {
+        let Some(changes) = changes else {
             return Reapplied { statements: statements.into(), updates: Vec::new() };
-        }
+        };
         // The rows of one statement may satisfy their foreign keys only together.
         let mut all = Reapplied::default();
         all.statements.push("PRAGMA defer_foreign_keys = ON".into());
@@ -39,7 +43,7 @@ impl Reapplied {
             let foreign_keys = original.settings.get(ConnectionSetting::ForeignKeys);
             let settings =
                 ConnectionSettings::default().with(ConnectionSetting::ForeignKeys, foreign_keys);
-            for row in changes.of_statement(position) {
+            for row in changes.of_statement(position).iter().filter(|row| !row.is_cascade) {
                 let table = &changes.tables[row.table];
                 let (sql, values) = match (&row.old, &row.new) {
                     (None, Some(new)) => insert(table, new),
@@ -84,12 +88,12 @@ fn insert(table: &ChangedTable, values: &[Value]) -> Bound {
     let marks = list(values.iter().map(|_| "?".to_owned()));
     let mut sql = format!("INSERT INTO {target}({names}) VALUES ({marks})");
     if table.has_primary_key {
-        let (key, others): (Vec<_>, Vec<_>) = table.columns.iter().partition(|it| it.is_key);
-        let key = list(key.iter().map(|column| quote(&column.name)));
-        let assign = |column: &&Column| {
+        let key = list(table.columns.iter().filter(|it| it.is_key).map(|it| quote(&it.name)));
+        let others = table.columns.iter().filter(|it| !it.is_key && !it.is_only_inserted);
+        let assign = |column: &Column| {
             assignment(column, column.is_addition, &format!("excluded.{}", quote(&column.name)))
         };
-        let action = match list(others.iter().map(assign)) {
+        let action = match list(others.map(assign)) {
             assignments if assignments.is_empty() => "NOTHING".to_owned(),
             assignments => format!("UPDATE SET {assignments}"),
         };

@@ -71,7 +71,7 @@ impl Connection {
     }
 
     /// The `uses` for which a trigger says REPLACE. That also holds in the triggers that they fire.
-    fn replacing_in_triggers<'a>(
+    pub(super) fn replacing_in_triggers<'a>(
         &mut self,
         uses: &'a BTreeSet<TableUse>,
     ) -> Result<Vec<&'a TableUse>> {

@@ -47,6 +47,8 @@ pub(super) struct Watch {
     pub(super) table: ChangedTable,
     /// It also inserts the row that it would update, if that is missing.
     pub(super) inserts: bool,
+    /// The table's foreign keys, if its rows are being recorded.
+    pub(super) references: Vec<Reference>,
     /// A hash of its triggers.
     id: i64,
     /// Their CREATE statements.
@@ -93,7 +95,7 @@ impl Watch {
     /// For a virtual table, which can have no trigger. Its rows have no columns.
     pub(super) fn counting(name: String) -> Watch {
         let table = ChangedTable { name, ..ChangedTable::default() };
-        Watch { table, inserts: false, id: 0, triggers: Vec::new() }
+        Watch { table, inserts: false, references: Vec::new(), id: 0, triggers: Vec::new() }
     }
 
     pub(super) fn is_counting(&self) -> bool {
@@ -103,7 +105,7 @@ impl Watch {
     pub(super) fn new(
         table: ChangedTable,
         operations: &Operations,
-        references: &[Reference],
+        references: Vec<Reference>,
     ) -> Watch {
         let values = |row: &str| {
             Vec::from_iter(table.columns.iter().map(|it| format!("{row}.{}", quote(&it.name))))
@@ -137,7 +139,7 @@ impl Watch {
             )
         };
         let triggers = events.into_iter().enumerate().map(create).collect();
-        Watch { table, inserts: operations.inserts, id, triggers }
+        Watch { table, inserts: operations.inserts, references, id, triggers }
     }
 }
 
@@ -324,7 +326,7 @@ impl Collector {
             }
             _ => return,
         };
-        self.seen.rows.push(RowChange { statement: 0, table, old, new });
+        self.seen.rows.push(RowChange { table, old, new, ..RowChange::default() });
     }
 }
 
