@@ -26,6 +26,11 @@ COUNTS_EDITS = """
     CREATE TRIGGER count AFTER UPDATE OF text, state ON job
     BEGIN UPDATE job SET n = n + 1 WHERE id = new.id; END;
 """
+STAMPS = """
+    CREATE TRIGGER added AFTER INSERT ON job BEGIN UPDATE job SET n = 7 WHERE id = new.id; END;
+    CREATE TRIGGER edited AFTER UPDATE ON job BEGIN UPDATE job SET n = 8 WHERE id = new.id; END;
+"""
+ON_DELETE = "CREATE TRIGGER deleted AFTER DELETE ON job BEGIN SELECT 1; END;"
 NO_KEY = "CREATE TABLE line(text, n); INSERT INTO line VALUES ('a', 1);"
 COMPOSITE_KEY = """
     CREATE TABLE tag(job, name, color, PRIMARY KEY(name, job)) WITHOUT ROWID;
@@ -102,6 +107,24 @@ CONFLICTS = {
         "INSERT INTO person VALUES ('mine', 'ann@example.org')",
         "INSERT INTO person VALUES ('theirs', 'ann@example.org')",
     ),
+    "replace through a collation": (
+        "CREATE TABLE person(id PRIMARY KEY, mail, UNIQUE(mail COLLATE NOCASE))",
+        "REPLACE INTO person VALUES ('mine', 'ann@example.org')",
+        "INSERT INTO person VALUES ('theirs', 'ANN@example.org')",
+    ),
+    "replace through an expression": (
+        "CREATE TABLE person(id PRIMARY KEY, mail); CREATE UNIQUE INDEX a ON person(lower(mail))",
+        "REPLACE INTO person VALUES ('mine', 'ann@example.org')",
+        "INSERT INTO person VALUES ('theirs', 'ANN@example.org')",
+    ),
+    "replace of an integer key": (
+        "CREATE TABLE item(id INTEGER PRIMARY KEY, n); INSERT INTO item VALUES (1, 1)",
+        "REPLACE INTO item VALUES ('1', 2)",
+        "UPDATE item SET n = 3",
+    ),
+    "update that replaces": (JOBS, "UPDATE OR REPLACE job SET id = 'a' WHERE id = 'b'", THEIR_EDIT),
+    "replace beside a trigger that fires itself": (JOBS + STAMPS, REPLACE, THEIR_EDIT),
+    "replace beside a delete trigger": (JOBS + ON_DELETE, REPLACE, THEIR_EDIT),
     "view": (JOBS + VIEW, EDIT.replace("job", "jobs"), THEIR_EDIT),
     "delete of an edited row": (JOBS, DELETE, THEIR_EDIT),
     "delete of all rows": (JOBS, "DELETE FROM job", NEW_JOB),
@@ -188,6 +211,34 @@ MERGES = {
     "counter that was deleted": (JOBS + COUNT, COUNT, "DELETE FROM job", C, [(None, 1)]),
     "upsert": (JOBS, UPSERT, CANCEL, A, MERGED),
     "replace": (JOBS, REPLACE, NEW_JOB, A, [("mine", "open", 1)]),
+    "replace beside a trigger that fires itself": (
+        JOBS + STAMPS,
+        REPLACE,
+        NEW_JOB,
+        A,
+        [("mine", "open", 8)],
+    ),
+    "update that could replace": (
+        JOBS + STAMPS,
+        "UPDATE OR REPLACE job SET id = 'a', text = 'mine' WHERE id = 'a'",
+        CANCEL,
+        A,
+        [("mine", "cancelled", 8)],
+    ),
+    "equal upsert of a row with further values": (
+        JOBS,
+        UPSERT.replace("'a'", "'c'"),
+        "INSERT INTO job VALUES ('c', 'mine', 'done', 5)",
+        C,
+        [("mine", 5)],
+    ),
+    "ignored insert of a row with further values": (
+        JOBS,
+        "INSERT OR IGNORE INTO job(id) VALUES ('c')",
+        NEW_JOB,
+        C,
+        [("theirs", 1)],
+    ),
     "replace with equal values": (JOBS, REPLACE, EDIT, A, [("mine", "open", 1)]),
     "view": (JOBS + VIEW, EDIT.replace("job", "jobs"), CANCEL, A, MERGED),
     "trigger": (JOBS + COUNTS_EDITS, EDIT, CANCEL, A, [("mine", "cancelled", 3)]),
@@ -347,6 +398,13 @@ def test_a_statement_that_a_savepoint_undoes_is_not_compared(work: Work) -> None
             session.execute(sql)
     work.office.execute(THEIR_EDIT)
     assert (work.synchronize(), job(work.office)) == ({}, [("theirs", "cancelled", 1)])
+
+
+def test_a_replace_that_needs_recursive_triggers_names_them(work: Work) -> None:
+    phone = work.go_offline(JOBS + STAMPS + ON_DELETE)
+    with pytest.raises(quorumlite.Error, match="recursive_triggers"):
+        phone.execute(REPLACE)
+    assert phone.outbox.pending() == []
 
 
 def test_a_token_cannot_declare_a_column_last_wins(work: Work) -> None:

@@ -185,6 +185,20 @@ AGAIN = {
     ),
     "counter": ("", [EDIT, COUNT], f"{THEIR_EDIT}; {COUNT}; {COUNT}", C, [(None, 3)]),
     "counter in somebody's row": ("", [COUNT], THEIR_JOB, C, [("theirs", 2)]),
+    "only the named columns of an insert": (
+        "",
+        [NEW_JOB + " ON CONFLICT DO NOTHING"],
+        "INSERT INTO job VALUES ('c', 'theirs', 'done', 5)",
+        C,
+        [("mine", 5)],
+    ),
+    "insert beside a dropped column": (
+        "ALTER TABLE job ADD note;",
+        [NEW_JOB, EDIT],
+        f"{THEIR_EDIT}; ALTER TABLE job DROP note",
+        C,
+        [("mine", 1)],
+    ),
     "toggle": ("", ["UPDATE job SET n = 1 - n"], "UPDATE job SET n = 0", A, [("old", "open", 0)]),
     "no row on the phone": ("", ["DELETE FROM job WHERE id = 'c'"], THEIR_JOB, C, [("theirs", 1)]),
     "child that has moved": (

@@ -237,7 +237,7 @@ impl State {
 
 fn write_to_attached() -> Error {
     let message = "a device with a token or offline_writes can only read an attached database: \
-                   write through database(name)";
+                   write through database(name), or use a temporary table";
     Error::new(ErrorCode::ForbiddenStatement, message)
 }
 

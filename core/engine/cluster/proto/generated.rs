@@ -73,6 +73,8 @@ pub struct ChangedColumn {
     pub is_last_wins: bool,
     #[prost(bool, tag = "5")]
     pub is_only_inserted: bool,
+    #[prost(bool, tag = "6")]
+    pub is_unnamed: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RowChange {

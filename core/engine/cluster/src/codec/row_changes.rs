@@ -8,8 +8,13 @@ use super::{malformed, value_from_proto, value_to_proto};
 use crate::proto;
 
 pub(crate) fn changes_to_proto(changes: &RowChanges) -> proto::RowChanges {
-    let column = |Column { name, is_key, is_addition, is_only_inserted, is_last_wins }| {
-        proto::ChangedColumn { name, is_key, is_addition, is_only_inserted, is_last_wins }
+    let column = |column: Column| proto::ChangedColumn {
+        name: column.name,
+        is_key: column.is_key,
+        is_addition: column.is_addition,
+        is_only_inserted: column.is_only_inserted,
+        is_unnamed: column.is_unnamed,
+        is_last_wins: column.is_last_wins,
     };
     let table = |ChangedTable { name, columns, has_primary_key, last_update_wins }| {
         let columns = columns.into_iter().map(column).collect();
@@ -29,10 +34,14 @@ pub(crate) fn changes_to_proto(changes: &RowChanges) -> proto::RowChanges {
 }
 
 pub fn changes_from_proto(changes: proto::RowChanges) -> Result<RowChanges> {
-    let column =
-        |proto::ChangedColumn { name, is_key, is_addition, is_only_inserted, is_last_wins }| {
-            Column { name, is_key, is_addition, is_only_inserted, is_last_wins }
-        };
+    let column = |column: proto::ChangedColumn| Column {
+        name: column.name,
+        is_key: column.is_key,
+        is_addition: column.is_addition,
+        is_only_inserted: column.is_only_inserted,
+        is_unnamed: column.is_unnamed,
+        is_last_wins: column.is_last_wins,
+    };
     let table = |proto::ChangedTable { name, columns, has_primary_key, last_update_wins }| {
         let columns = columns.into_iter().map(column).collect();
         ChangedTable { name, columns, has_primary_key, last_update_wins }

@@ -10,7 +10,8 @@ use crate::access::TableUse;
 use crate::authorizer::APPEND_ONLY_TABLE;
 use crate::connection::{Connection, Limits};
 use crate::sql::{
-    Pragma, Verb, has_keyword, has_replace_clause, is_one_of, only_statement, tokens, unquote,
+    Pragma, Verb, has_keyword, has_replace_clause, inserted_columns, is_one_of, only_statement,
+    tokens, unquote,
 };
 
 const ROWID_NAMES: &[&str] = &["rowid", "_rowid_", "oid"];
@@ -119,10 +120,8 @@ impl Connection {
     /// The authorizer does not report the columns of an INSERT. A full-text index takes the key of
     /// its content as its rowid, so only ordinary tables count.
     fn inserts_hidden_rowid(&mut self, sql: &str, table: &str) -> Result<bool> {
-        let after_into = tokens(sql).skip_while(|token| !token.eq_ignore_ascii_case("INTO"));
-        let head = after_into.take_while(|it| !is_one_of(it, &["VALUES", "SELECT", "WITH", ")"]));
-        let listed = head.skip_while(|token| *token != "(").map(unquote);
-        let names: Vec<_> = listed.filter(|name| is_one_of(name, ROWID_NAMES)).collect();
+        let mut names = inserted_columns(sql).unwrap_or_default();
+        names.retain(|name| is_one_of(name, ROWID_NAMES));
         if names.is_empty()
             || self.table_kind(table)? != TableKind::Rowid
             || self.integer_key(table)?.is_some()

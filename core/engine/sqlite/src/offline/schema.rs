@@ -22,6 +22,13 @@ const FOREIGN_KEYS: &str = "SELECT k.id, k.\"table\", k.\"from\", \
     (SELECT name FROM pragma_table_xinfo(k.\"table\", 'main') \
     WHERE iif(k.\"to\" IS NULL, pk = k.seq + 1, name = k.\"to\" COLLATE NOCASE)), \
     k.on_update, k.on_delete FROM pragma_foreign_key_list(?, 'main') k ORDER BY k.id";
+/// The column of an expression has no name.
+const UNIQUE_KEYS: &str = "SELECT l.seq, iif(l.partial, NULL, i.name), i.coll \
+    FROM pragma_index_list(?, 'main') l, pragma_index_xinfo(l.name, 'main') i \
+    WHERE l.\"unique\" AND i.key ORDER BY l.seq";
+
+/// Columns, each with its collation.
+pub(crate) type UniqueKey = Vec<(String, String)>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TableKind {
@@ -119,6 +126,16 @@ impl Connection {
             })
         };
         Ok(parts.chunk_by(|earlier, later| earlier.0 == later.0).filter_map(foreign_key).collect())
+    }
+
+    /// The unique keys of `table`, or `None` if one is partial or has an expression.
+    pub(crate) fn unique_keys(&mut self, table: &str) -> Result<Option<Vec<UniqueKey>>> {
+        type Part = (i64, Option<String>, String);
+        let mut parts: Vec<Part> = self.find(UNIQUE_KEYS, [table], |row| row.try_into())?;
+        parts.extend(self.integer_key(table)?.map(|key| (-1, Some(key), "BINARY".to_owned())));
+        let column = |(_, name, collation): &Part| Some((name.clone()?, collation.clone()));
+        let keys = parts.chunk_by(|earlier, later| earlier.0 == later.0);
+        Ok(keys.map(|parts| parts.iter().map(column).collect()).collect())
     }
 
     /// The first column of a query of our own.

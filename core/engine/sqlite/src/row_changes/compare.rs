@@ -117,7 +117,8 @@ impl Connection {
                     let mut values = table.columns.iter().zip(wanted.iter().zip(&found));
                     // An insert's key may differ in a way that its collation ignores.
                     let differs = |(column, (wanted, found)): &(&Column, (&Value, &Value))| {
-                        let is_exempt = column.is_last_wins || column.is_key && !row.is_cascade;
+                        let is_exempt = column.is_last_wins
+                            || (column.is_key || column.is_unnamed) && !row.is_cascade;
                         !is_exempt && !is_same(wanted, found)
                     };
                     if let Some((column, _)) = values.find(differs) {
@@ -178,7 +179,7 @@ impl<'a> Tables<'a> {
                     if column.is_addition {
                         return adds_the_same([null, wanted], [old, new]);
                     }
-                    is_same(wanted, old) && is_same(wanted, new)
+                    is_same(old, new) && (column.is_unnamed || is_same(wanted, new))
                 })?;
                 self.each_added(|here, default| keeps(&old[here], &new[here], default))
             }

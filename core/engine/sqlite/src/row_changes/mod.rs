@@ -1,7 +1,7 @@
 //! [`RowChanges`]: the rows that a write has changed on its device. It must do the same on the
 //! cluster, or it is rejected (`docs/concepts/conflicts.md`).
 //!
-//! Both sides run each statement under the temporary triggers of a [`plan`], which [`watch`] its
+//! Both sides run each statement under the temporary [`triggers`] of a [`plan`], which [`watch`] its
 //! rows. The device makes a [`recording`] of them, and the leader [`compare`]s its own with that.
 //! SQLite's update hook has no values and misses rows, and its pre-update hook would need libclang
 //! wherever this crate is built.
@@ -16,6 +16,7 @@ mod plan;
 mod reapply;
 mod recording;
 mod replacing;
+mod triggers;
 mod watch;
 
 use quorumlite_base::value::Value;
@@ -56,6 +57,8 @@ pub struct Column {
     pub is_addition: bool,
     /// The statement is an upsert that sets it only in a new row.
     pub is_only_inserted: bool,
+    /// The statement is an insert that leaves it to its default.
+    pub is_unnamed: bool,
     /// The application has exempted it from all comparisons.
     pub is_last_wins: bool,
 }

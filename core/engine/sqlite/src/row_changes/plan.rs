@@ -8,18 +8,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumlite_base::error::Result;
-use quorumlite_base::settings::ConnectionSettings;
+use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
 use quorumlite_base::statement::Statement;
 use rusqlite::ffi;
 
 use super::additions::added_columns;
-use super::watch::{Reference, Watch};
+use super::triggers::{Reference, Watch};
 use super::{ChangedTable, Column};
 use crate::access::TableUse;
 use crate::authorizer::LAST_WINS_TABLE;
 use crate::connection::{Connection, Limits};
 use crate::offline::TableKind;
-use crate::sql::{Verb, starts_with};
+use crate::sql::{Verb, inserted_columns, inserted_table, starts_with};
 
 const TRIGGER_OF_VIEW: &str = "SELECT v.name FROM main.sqlite_schema t JOIN main.sqlite_schema v \
     ON v.type = 'view' AND v.name = t.tbl_name COLLATE NOCASE WHERE t.type = 'trigger' AND t.name = ?";
@@ -51,6 +51,7 @@ pub(super) struct Plan {
 pub(super) struct Operations {
     pub(super) inserts: bool,
     pub(super) deletes: bool,
+    replaces: bool,
     pub(super) assigned: BTreeSet<String>,
 }
 
@@ -94,12 +95,12 @@ impl Connection {
             // The authorizer does not report what REPLACE deletes.
             let replaces = inheriting.contains(&used) || self.replaces(&statement.sql, used)?;
             let operations = own.entry(used.table.clone()).or_default();
-            operations.deletes |= replaces;
+            operations.replaces |= replaces;
             operations.add(used);
         }
         plan.sees_triggers =
             of_triggers.iter().any(|used| own.get(&used.table).is_some_and(|own| own.has(used)));
-        for (table, operations) in own {
+        for (table, mut operations) in own {
             match self.table_kind(&table)? {
                 TableKind::Rowid | TableKind::WithoutRowid => {}
                 TableKind::Virtual => {
@@ -112,7 +113,20 @@ impl Connection {
                 }
                 TableKind::Other => continue,
             }
-            plan.watches.push(self.plan_watch(table, &operations, purpose, &texts)?);
+            let is_recursive = settings.get(ConnectionSetting::RecursiveTriggers) == Some(true);
+            operations.deletes |= operations.replaces && is_recursive;
+            let mut replaced_by = Vec::new();
+            if operations.replaces && !is_recursive {
+                replaced_by = self.unique_keys(&table)?.unwrap_or_default();
+            }
+            let mut table = self.watched_table(table, &operations, purpose)?;
+            let mut references = Vec::new();
+            if purpose == Purpose::Record {
+                self.add_exemptions(&mut table, &operations, &texts)?;
+                mark_unnamed(&mut table, &operations, &statement.sql);
+                references = self.references(&table.name)?;
+            }
+            plan.watches.push(Watch::new(table, &operations, references, &replaced_by));
         }
         Ok(plan)
     }
@@ -123,14 +137,12 @@ impl Connection {
         Ok(!self.find_texts(TRIGGER_OF_VIEW, [trigger])?.is_empty())
     }
 
-    /// `texts` has the SQL that changes the table `name`.
-    fn plan_watch(
+    fn watched_table(
         &mut self,
         name: String,
         operations: &Operations,
         purpose: Purpose,
-        texts: &BTreeSet<String>,
-    ) -> Result<Watch> {
+    ) -> Result<ChangedTable> {
         let mut columns = self.stored_columns(&name)?;
         if purpose == Purpose::Record
             && let Some(key) = self.append_only_key(&name)?
@@ -138,19 +150,14 @@ impl Connection {
             columns.retain(|column| column.name != key);
         }
         let has_primary_key = columns.iter().any(|column| column.is_key);
-        if has_primary_key && !operations.inserts && !operations.deletes {
+        if has_primary_key && !operations.inserts && !operations.removes_rows() {
             columns.retain(|column| column.is_key || operations.assigned.contains(&column.name));
         }
-        let mut table = ChangedTable { name, columns, has_primary_key, last_update_wins: false };
-        let mut references = Vec::new();
-        if purpose == Purpose::Record {
-            self.add_exemptions(&mut table, operations, texts)?;
-            references = self.references(&table.name)?;
-        }
-        Ok(Watch::new(table, operations, references))
+        Ok(ChangedTable { name, columns, has_primary_key, last_update_wins: false })
     }
 
     /// The device decides them, so that the leader applies the rules of the copy that its user saw.
+    /// `texts` has the SQL that changes `table`.
     fn add_exemptions(
         &mut self,
         table: &mut ChangedTable,
@@ -164,7 +171,7 @@ impl Connection {
         };
         let added: Vec<_> = texts.iter().flat_map(|sql| added_columns(sql)).collect();
         let is_upsert =
-            operations.inserts && !operations.deletes && !operations.assigned.is_empty();
+            operations.inserts && !operations.removes_rows() && !operations.assigned.is_empty();
         table.last_update_wins = is_declared("*");
         for column in table.columns.iter_mut().filter(|column| !column.is_key) {
             column.is_last_wins = is_declared(&column.name);
@@ -198,7 +205,23 @@ impl Connection {
     }
 }
 
+/// Marks the columns that `sql` leaves to their defaults, if it inserts into `table`.
+fn mark_unnamed(table: &mut ChangedTable, operations: &Operations, sql: &str) {
+    if !inserted_table(sql).is_some_and(|target| target.eq_ignore_ascii_case(&table.name)) {
+        return;
+    }
+    let Some(listed) = inserted_columns(sql) else { return };
+    for column in &mut table.columns {
+        column.is_unnamed = !operations.assigned.contains(&column.name)
+            && !listed.iter().any(|name| name.eq_ignore_ascii_case(&column.name));
+    }
+}
+
 impl Operations {
+    fn removes_rows(&self) -> bool {
+        self.deletes || self.replaces
+    }
+
     fn add(&mut self, used: &TableUse) {
         match used.code {
             ffi::SQLITE_INSERT => self.inserts = true,

@@ -32,9 +32,11 @@ impl Reapplied {
         let Some(changes) = changes else {
             return Reapplied { statements: statements.into(), updates: Vec::new() };
         };
-        // The rows of one statement may satisfy their foreign keys only together.
         let mut all = Reapplied::default();
-        all.statements.push("PRAGMA defer_foreign_keys = ON".into());
+        // The rows of one statement may satisfy their foreign keys only together.
+        if changes.rows.len() + opaque.len() != 1 {
+            all.statements.push("PRAGMA defer_foreign_keys = ON".into());
+        }
         for (position, original) in statements.iter().enumerate() {
             if opaque.binary_search(&position).is_ok() {
                 all.statements.push(original.clone());
@@ -61,6 +63,9 @@ impl Reapplied {
                 });
             }
         }
+        if all.statements.is_empty() {
+            all.statements.push("SELECT 1".into());
+        }
         all
     }
 
@@ -72,8 +77,8 @@ impl Reapplied {
         let has_missed = |(position, _): &&(usize, String)| results[*position].rows_affected == 0;
         let Some((_, table)) = self.updates.iter().find(has_missed) else { return Ok(()) };
         let message = format!(
-            "a row of {table} that this write has updated is gone, so the write stays rejected: \
-             insert the row again, or dismiss the write"
+            "no row of {table} has the key of one that this write has updated, so the write stays \
+             rejected: make a write of your own from its rows, and dismiss it"
         );
         Err(Error::new(ErrorCode::OutboxConflict, message).with_retryable(false))
     }
@@ -81,15 +86,20 @@ impl Reapplied {
 
 fn insert(table: &ChangedTable, values: &[Value]) -> Bound {
     let target = quote(&table.name);
+    // A column that has never had a value may have been dropped.
+    let is_needed = |(column, value): &(&Column, &Value)| !column.is_unnamed || !value.is_null();
+    let (columns, values): (Vec<_>, Vec<_>) =
+        table.columns.iter().zip(values).filter(is_needed).unzip();
     if values.is_empty() {
         return (format!("INSERT INTO {target} DEFAULT VALUES"), Vec::new());
     }
-    let names = list(table.columns.iter().map(|column| quote(&column.name)));
+    let names = list(columns.iter().map(|column| quote(&column.name)));
     let marks = list(values.iter().map(|_| "?".to_owned()));
     let mut sql = format!("INSERT INTO {target}({names}) VALUES ({marks})");
     if table.has_primary_key {
         let key = list(table.columns.iter().filter(|it| it.is_key).map(|it| quote(&it.name)));
-        let others = table.columns.iter().filter(|it| !it.is_key && !it.is_only_inserted);
+        let others =
+            table.columns.iter().filter(|it| !it.is_key && !it.is_only_inserted && !it.is_unnamed);
         let assign = |column: &Column| {
             assignment(column, column.is_addition, &format!("excluded.{}", quote(&column.name)))
         };
@@ -99,7 +109,7 @@ fn insert(table: &ChangedTable, values: &[Value]) -> Bound {
         };
         sql += &format!(" ON CONFLICT ({key}) DO {action}");
     }
-    (sql, values.into())
+    (sql, values.into_iter().cloned().collect())
 }
 
 /// `None` if no value differs.

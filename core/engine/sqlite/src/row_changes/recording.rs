@@ -8,7 +8,8 @@ use super::additions::amount;
 use super::cascades;
 use super::fingerprint::{is_same, row_id};
 use super::plan::Plan;
-use super::watch::{MAX_VALUE_BYTES, Seen, Watch};
+use super::triggers::Watch;
+use super::watch::{MAX_VALUE_BYTES, Seen};
 use super::{ChangedTable, Column, MAX_CHANGED_ROWS, RowChange, RowChanges};
 use crate::connection::Outcome;
 

@@ -1,6 +1,6 @@
 //! Makes a device's REPLACE fire delete triggers, which SQLite does only with `recursive_triggers`
-//! (<https://www.sqlite.org/lang_conflict.html>). It would otherwise evade the application's, and
-//! delete rows that no watch sees.
+//! (<https://www.sqlite.org/lang_conflict.html>). It would otherwise evade the application's. A watch
+//! needs that too, if it cannot look up the replaced rows.
 //!
 //! That setting also lets a trigger fire itself, so only a statement that needs it gets it.
 
@@ -41,8 +41,12 @@ impl Connection {
         let uses = self.current_uses_of(sql, limits)?;
         let inheriting = self.replacing_in_triggers(&uses)?;
         for used in &uses {
-            if (inheriting.contains(&used) || self.replaces(sql, used)?)
-                && (is_offline && self.is_own_change(used)? || self.has_delete_trigger(used)?)
+            if !inheriting.contains(&used) && !self.replaces(sql, used)? {
+                continue;
+            }
+            let is_watched = is_offline && self.is_own_change(used)?;
+            if self.has_delete_trigger(used)?
+                || is_watched && self.unique_keys(&used.table)?.is_none()
             {
                 return Ok(settings.with(ConnectionSetting::RecursiveTriggers, true));
             }
@@ -117,7 +121,9 @@ fn replaces_in(trigger: &str, table: &str) -> bool {
 
 /// Explains the `error` of a statement that has got `recursive_triggers` without asking for it.
 pub(super) fn explain_recursion(error: Error) -> Error {
-    if !error.message().contains("too many levels of trigger recursion") {
+    // The text depends on the version of SQLite.
+    let texts = ["triggers nested too deep", "too many levels of trigger recursion"];
+    if !texts.iter().any(|text| error.message().contains(text)) {
         return error;
     }
     error.with_advice(

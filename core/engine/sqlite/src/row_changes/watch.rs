@@ -1,4 +1,4 @@
-//! [`Watch`]: the temporary triggers that pass the changed rows of one table to a function of ours.
+//! [`Watching`]: installs the temporary triggers of a statement, and collects the rows that they report.
 //!
 //! Creating them makes SQLite compile all statements again, so they stay for as long as writes from
 //! outboxes follow each other. They must be gone before the schema changes, or anybody else uses
@@ -14,52 +14,20 @@ use quorumlite_base::sync::Mutex;
 use quorumlite_base::value::Value;
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::ValueRef;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::fingerprint::{digest, row_id};
-use super::plan::{Operations, Plan, Purpose};
-use super::{ChangedTable, Column, MAX_CHANGED_ROWS, RowChange};
+use super::plan::{Plan, Purpose};
+use super::triggers::{BEGUN, DELETED, DISPLACED, INSERTED, NAME, REFERRED, UPDATED, Watch};
+use super::{Column, MAX_CHANGED_ROWS, RowChange};
 use crate::authorizer::Action;
 use crate::connection::{Connection, Limits};
 use crate::error::convert;
-use crate::offline::ForeignKey;
-use crate::sql::quote;
 
-/// The name of the function, and the beginning of those of the triggers. Its arguments are the ID of
-/// a watch, an event, and values.
-const NAME: &str = "quorumlite_watch";
 const TRIGGERS: &str = "SELECT name FROM temp.sqlite_schema WHERE name GLOB 'quorumlite_watch*'";
-/// A function takes at most 1,000 arguments, so a wide row needs several calls.
-const VALUES_PER_CALL: usize = 900;
 /// Beyond this many different statements, the triggers of the earlier ones are dropped.
 const MAX_PLANS: usize = 64;
 /// The limit on the values of one write's rows in memory, in bytes.
 pub(super) const MAX_VALUE_BYTES: usize = 256 << 20;
-
-// The events.
-const INSERTED: i64 = 0;
-const UPDATED: i64 = 1;
-const DELETED: i64 = 2;
-/// Its values are the name of a parent table, and what identifies one of its rows.
-const REFERRED: i64 = 3;
-
-pub(super) struct Watch {
-    pub(super) table: ChangedTable,
-    /// It also inserts the row that it would update, if that is missing.
-    pub(super) inserts: bool,
-    /// The table's foreign keys, if its rows are being recorded.
-    pub(super) references: Vec<Reference>,
-    /// A hash of its triggers.
-    id: i64,
-    /// Their CREATE statements.
-    triggers: Vec<String>,
-}
-
-pub(super) struct Reference {
-    pub(super) foreign_key: ForeignKey,
-    /// The parent's primary key, or else all of its columns.
-    pub(super) identity: Vec<String>,
-}
 
 /// The part of a connection that runs the statements of devices.
 #[derive(Default)]
@@ -88,93 +56,9 @@ struct Collector {
     watches: Vec<(i64, Vec<bool>)>,
     /// The values of an event that needs more calls.
     values: Vec<Value>,
+    /// By watch, the rows that its next insert or update replaces, unless that is skipped.
+    displaced: BTreeMap<usize, Vec<Vec<Value>>>,
     seen: Seen,
-}
-
-impl Watch {
-    /// For a virtual table, which can have no trigger. Its rows have no columns.
-    pub(super) fn counting(name: String) -> Watch {
-        let table = ChangedTable { name, ..ChangedTable::default() };
-        Watch { table, inserts: false, references: Vec::new(), id: 0, triggers: Vec::new() }
-    }
-
-    pub(super) fn is_counting(&self) -> bool {
-        self.triggers.is_empty()
-    }
-
-    pub(super) fn new(
-        table: ChangedTable,
-        operations: &Operations,
-        references: Vec<Reference>,
-    ) -> Watch {
-        let values = |row: &str| {
-            Vec::from_iter(table.columns.iter().map(|it| format!("{row}.{}", quote(&it.name))))
-        };
-        let mut events = Vec::new();
-        if operations.inserts {
-            let calls = calls(INSERTED, &values("new"), references.iter());
-            events.push(("INSERT".to_owned(), calls));
-        }
-        if !operations.assigned.is_empty() {
-            let is_assigned = |reference: &&Reference| {
-                reference.foreign_key.columns.iter().any(|it| operations.assigned.contains(&it.0))
-            };
-            let both = [values("old"), values("new")].concat();
-            let calls = calls(UPDATED, &both, references.iter().filter(is_assigned));
-            let columns = Vec::from_iter(operations.assigned.iter().map(|name| quote(name)));
-            events.push((format!("UPDATE OF {}", columns.join(", ")), calls));
-        }
-        if operations.deletes {
-            events.push(("DELETE".to_owned(), calls(DELETED, &values("old"), [].iter())));
-        }
-        let target = quote(&table.name);
-        let id = (xxh3_64(format!("{target}{events:?}").as_bytes()) >> 1).cast_signed();
-        let create = |(number, (event, calls)): (usize, (String, Vec<Call>))| {
-            let select =
-                |Call { arguments, source }| format!("SELECT {NAME}({id}, {arguments}){source};");
-            let body: String = calls.into_iter().map(select).collect();
-            format!(
-                "CREATE TEMP TRIGGER IF NOT EXISTS {NAME}_{id}_{number} \
-                 AFTER {event} ON main.{target} BEGIN {body} END"
-            )
-        };
-        let triggers = events.into_iter().enumerate().map(create).collect();
-        Watch { table, inserts: operations.inserts, references, id, triggers }
-    }
-}
-
-/// One call of the function in a trigger, as SQL.
-#[derive(Debug)]
-struct Call {
-    arguments: String,
-    /// Its FROM and WHERE clauses.
-    source: String,
-}
-
-fn calls<'a>(
-    event: i64,
-    values: &[String],
-    references: impl Iterator<Item = &'a Reference>,
-) -> Vec<Call> {
-    let call = |arguments| Call { arguments, source: String::new() };
-    let parts = values.chunks(VALUES_PER_CALL);
-    let mut calls: Vec<_> =
-        parts.map(|part| call(format!("{event}, {}", part.join(", ")))).collect();
-    if calls.is_empty() {
-        calls.push(call(event.to_string()));
-    }
-    for Reference { foreign_key, identity } in references {
-        let key = identity.iter().take(VALUES_PER_CALL).map(|name| format!("p.{}", quote(name)));
-        let equal =
-            |(own, its): &(String, String)| format!("p.{} = new.{}", quote(its), quote(own));
-        let condition = Vec::from_iter(foreign_key.columns.iter().map(equal)).join(" AND ");
-        let name = foreign_key.parent.replace('\'', "''");
-        calls.push(Call {
-            arguments: format!("{REFERRED}, '{name}', {}", Vec::from_iter(key).join(", ")),
-            source: format!(" FROM main.{} p WHERE {condition}", quote(&foreign_key.parent)),
-        });
-    }
-    calls
 }
 
 impl Action<'_> {
@@ -318,6 +202,14 @@ impl Collector {
             INSERTED if count == width => (take(0), None),
             UPDATED if count == 2 * width => (take(width), take(0)),
             DELETED if count == width => (None, take(0)),
+            BEGUN => {
+                self.displaced.remove(&table);
+                return;
+            }
+            DISPLACED if count == width => {
+                self.displaced.entry(table).or_default().extend(take(0));
+                return;
+            }
             REFERRED => {
                 if let [Value::Text(parent), key @ ..] = &std::mem::take(&mut self.values)[..] {
                     self.seen.referred.push(row_id(parent, key.iter()));
@@ -326,7 +218,12 @@ impl Collector {
             }
             _ => return,
         };
-        self.seen.rows.push(RowChange { table, old, new, ..RowChange::default() });
+        let change = |old, new| RowChange { table, old, new, ..RowChange::default() };
+        if new.is_some() {
+            let replaced = self.displaced.remove(&table).unwrap_or_default();
+            self.seen.rows.extend(replaced.into_iter().map(|old| change(Some(old), None)));
+        }
+        self.seen.rows.push(change(old, new));
     }
 }
 

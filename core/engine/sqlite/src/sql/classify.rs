@@ -82,6 +82,14 @@ pub fn inserted_table(sql: &str) -> Option<Cow<'_, str>> {
     Some(unquote(if has_schema { name.next()? } else { first }))
 }
 
+/// The columns that the INSERT `sql` lists after its table, if it has such a list.
+pub(crate) fn inserted_columns(sql: &str) -> Option<Vec<Cow<'_, str>>> {
+    let after_into = tokens(sql).skip_while(|token| !token.eq_ignore_ascii_case("INTO"));
+    let mut head = after_into.take_while(|it| !is_one_of(it, &["VALUES", "SELECT", ")"]));
+    head.find(|token| is_one_of(token, &["(", "WITH"])).filter(|token| *token == "(")?;
+    Some(head.filter(|token| *token != ",").map(unquote).collect())
+}
+
 /// Whether the first keyword of `sql` is one of `keywords`.
 pub fn begins_with(sql: &str, keywords: &[&str]) -> bool {
     is_one_of(first_keyword(sql), keywords)

@@ -6,7 +6,7 @@
 mod sender;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use quorumlite_base::env;
@@ -37,6 +37,8 @@ pub struct Outbox {
     last_error: Mutex<Option<Error>>,
     /// The most writes in the next group.
     group_limit: AtomicUsize,
+    /// An attempt has not been answered, and may still reach the leader.
+    is_unanswered: AtomicBool,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -54,6 +56,7 @@ impl Outbox {
             wake: Notify::new(),
             last_error: Mutex::default(),
             group_limit: AtomicUsize::new(usize::MAX),
+            is_unanswered: AtomicBool::new(false),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         })

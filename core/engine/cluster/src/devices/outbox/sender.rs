@@ -126,11 +126,12 @@ impl Outbox {
     /// Returns the first writes of `group`, as far as they have an outcome, and the log index of the
     /// last outcome.
     async fn decide(&self, group: Vec<OutboxRecord>) -> Result<(Vec<Answered>, u64)> {
+        let was_unanswered = self.is_unanswered.swap(true, Ordering::Relaxed);
         let results = self.send(&group).await?;
         let mut answered = Vec::new();
         let mut last_index = 0;
         for (record, result) in group.into_iter().zip(results) {
-            match answer(record, result) {
+            match answer(record, result, was_unanswered) {
                 Ok((write, index)) => {
                     answered.push(write);
                     last_index = index.max(last_index);
@@ -139,6 +140,7 @@ impl Outbox {
                 Err(_) => break,
             }
         }
+        self.is_unanswered.store(false, Ordering::Relaxed);
         Ok((answered, last_index))
     }
 
@@ -166,7 +168,11 @@ impl Outbox {
 }
 
 /// The write `record` with its `result`, and the log index that decided it. Fails if it is undecided.
-fn answer(mut record: OutboxRecord, result: CommandResult) -> Result<(Answered, u64)> {
+fn answer(
+    mut record: OutboxRecord,
+    result: CommandResult,
+    was_unanswered: bool,
+) -> Result<(Answered, u64)> {
     let error = match result {
         Ok(results) => {
             let index = results.last().map_or(0, |last| last.index);
@@ -178,6 +184,10 @@ fn answer(mut record: OutboxRecord, result: CommandResult) -> Result<(Answered, 
         // The database may be gone for ever, and writes to others must not wait for it.
         // An earlier attempt may have reached it.
         (ErrorCode::ForbiddenDatabase, index) => (error.after_changes(), index.unwrap_or(0)),
+        // A lack of rights is not logged, so an earlier attempt could succeed if they come back.
+        (ErrorCode::ForbiddenRights, Some(index)) if was_unanswered => {
+            (error.after_changes(), index)
+        }
         (ErrorCode::OutboxOrder | ErrorCode::ExpiredIdentity | ErrorCode::ForbiddenToken, _)
         | (_, None) => return Err(error),
         (ErrorCode::ResultDropped, Some(index)) => {

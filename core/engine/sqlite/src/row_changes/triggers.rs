@@ -1,0 +1,166 @@
+//! [`Watch`]: the SQL of the temporary triggers that report the changed rows of one table.
+//!
+//! Without `recursive_triggers`, REPLACE fires no delete trigger. A BEFORE trigger then looks up the
+//! rows that are in the way.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::ChangedTable;
+use super::plan::Operations;
+use crate::offline::{ForeignKey, UniqueKey};
+use crate::sql::quote;
+
+/// The name of the function that they call, and the beginning of their own. Its arguments are the ID
+/// of a watch, an event, and values.
+pub(super) const NAME: &str = "quorumlite_watch";
+/// A function takes at most 1,000 arguments, so a wide row needs several calls.
+const VALUES_PER_CALL: usize = 900;
+
+// The events.
+pub(super) const INSERTED: i64 = 0;
+pub(super) const UPDATED: i64 = 1;
+pub(super) const DELETED: i64 = 2;
+/// Its values are the name of a parent table, and what identifies one of its rows.
+pub(super) const REFERRED: i64 = 3;
+/// A row is about to be inserted or updated. It has no values.
+pub(super) const BEGUN: i64 = 4;
+/// That row has a unique key in common with this one.
+pub(super) const DISPLACED: i64 = 5;
+
+pub(super) struct Watch {
+    pub(super) table: ChangedTable,
+    /// It also inserts the row that it would update, if that is missing.
+    pub(super) inserts: bool,
+    /// The table's foreign keys, if its rows are being recorded.
+    pub(super) references: Vec<Reference>,
+    /// A hash of its triggers.
+    pub(super) id: i64,
+    /// Their CREATE statements.
+    pub(super) triggers: Vec<String>,
+}
+
+pub(super) struct Reference {
+    pub(super) foreign_key: ForeignKey,
+    /// The parent's primary key, or else all of its columns.
+    pub(super) identity: Vec<String>,
+}
+
+/// A statement of a trigger, which reports an event for each row of its source.
+#[derive(Debug)]
+struct Report {
+    event: i64,
+    /// As SQL.
+    values: Vec<String>,
+    /// Its FROM and WHERE clauses, or nothing.
+    source: String,
+}
+
+impl Watch {
+    /// For a virtual table, which can have no trigger. Its rows have no columns.
+    pub(super) fn counting(name: String) -> Watch {
+        let table = ChangedTable { name, ..ChangedTable::default() };
+        Watch { table, inserts: false, references: Vec::new(), id: 0, triggers: Vec::new() }
+    }
+
+    pub(super) fn is_counting(&self) -> bool {
+        self.triggers.is_empty()
+    }
+
+    /// `replaced_by` has the keys by which it must find the rows that REPLACE deletes.
+    pub(super) fn new(
+        table: ChangedTable,
+        operations: &Operations,
+        references: Vec<Reference>,
+        replaced_by: &[UniqueKey],
+    ) -> Watch {
+        let mut events = Vec::new();
+        if operations.inserts {
+            let mut reports = vec![Report::of(INSERTED, &table, &["new"])];
+            reports.extend(references.iter().map(Report::of_parent));
+            events.push(("AFTER INSERT".to_owned(), reports));
+            events.push(("BEFORE INSERT".to_owned(), displaced(&table, replaced_by, false)));
+        }
+        if !operations.assigned.is_empty() {
+            let is_assigned = |reference: &&Reference| {
+                reference.foreign_key.columns.iter().any(|it| operations.assigned.contains(&it.0))
+            };
+            let mut reports = vec![Report::of(UPDATED, &table, &["old", "new"])];
+            reports.extend(references.iter().filter(is_assigned).map(Report::of_parent));
+            let columns = Vec::from_iter(operations.assigned.iter().map(|it| quote(it))).join(", ");
+            events.push((format!("AFTER UPDATE OF {columns}"), reports));
+            events.push((
+                format!("BEFORE UPDATE OF {columns}"),
+                displaced(&table, replaced_by, true),
+            ));
+        }
+        if operations.deletes {
+            events.push(("AFTER DELETE".to_owned(), vec![Report::of(DELETED, &table, &["old"])]));
+        }
+        events.retain(|(_, reports)| !reports.is_empty());
+        let target = quote(&table.name);
+        let id = (xxh3_64(format!("{target}{events:?}").as_bytes()) >> 1).cast_signed();
+        let create = |(number, (event, reports)): (usize, (String, Vec<Report>))| {
+            let body: String = reports.iter().map(|report| report.sql(id)).collect();
+            format!(
+                "CREATE TEMP TRIGGER IF NOT EXISTS {NAME}_{id}_{number} \
+                 {event} ON main.{target} BEGIN {body} END"
+            )
+        };
+        let triggers = events.into_iter().enumerate().map(create).collect();
+        Watch { table, inserts: operations.inserts, references, id, triggers }
+    }
+}
+
+impl Report {
+    /// Reports the columns of `table` in each of `rows`, such as `new`.
+    fn of(event: i64, table: &ChangedTable, rows: &[&str]) -> Report {
+        let names = || table.columns.iter().map(|column| quote(&column.name));
+        let values = rows.iter().flat_map(|row| names().map(move |name| format!("{row}.{name}")));
+        Report { event, values: values.collect(), source: String::new() }
+    }
+
+    fn of_parent(Reference { foreign_key, identity }: &Reference) -> Report {
+        let mut values = vec![format!("'{}'", foreign_key.parent.replace('\'', "''"))];
+        values.extend(identity.iter().map(|name| format!("p.{}", quote(name))));
+        values.truncate(VALUES_PER_CALL);
+        let equal =
+            |(own, its): &(String, String)| format!("p.{} = new.{}", quote(its), quote(own));
+        let condition = Vec::from_iter(foreign_key.columns.iter().map(equal)).join(" AND ");
+        let source = format!(" FROM main.{} p WHERE {condition}", quote(&foreign_key.parent));
+        Report { event: REFERRED, values, source }
+    }
+
+    fn sql(&self, id: i64) -> String {
+        let Report { event, values, source } = self;
+        let call = |part: &[String]| {
+            let arguments: String = part.iter().map(|value| format!(", {value}")).collect();
+            format!("{NAME}({id}, {event}{arguments})")
+        };
+        let calls = match &values[..] {
+            [] => call(&[]),
+            values => Vec::from_iter(values.chunks(VALUES_PER_CALL).map(call)).join(", "),
+        };
+        format!("SELECT {calls}{source};")
+    }
+}
+
+/// Reports the rows that have one of the `keys` in common with the new one.
+fn displaced(table: &ChangedTable, keys: &[UniqueKey], is_update: bool) -> Vec<Report> {
+    if keys.is_empty() {
+        return Vec::new();
+    }
+    let equals_new = |row: &str, key: &UniqueKey| {
+        let equal = |(name, collation): &(String, String)| {
+            format!("{row}.{0} = new.{0} COLLATE {1}", quote(name), quote(collation))
+        };
+        Vec::from_iter(key.iter().map(equal)).join(" AND ")
+    };
+    // A row that keeps its key is not in its own way.
+    let conflict = |key| match is_update {
+        true => format!("{} AND ({}) IS NOT 1", equals_new("p", key), equals_new("old", key)),
+        false => equals_new("p", key),
+    };
+    let condition = Vec::from_iter(keys.iter().map(conflict)).join(" OR ");
+    let source = format!(" FROM main.{} p WHERE {condition}", quote(&table.name));
+    vec![Report::of(BEGUN, table, &[]), Report { source, ..Report::of(DISPLACED, table, &["p"]) }]
+}
