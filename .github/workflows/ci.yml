@@ -33,10 +33,6 @@ jobs:
         with: { maven-version: 3.10.3 }
       - uses: mamba-org/setup-micromamba@v2
       - run: rustup toolchain install "$RUST" --profile minimal --component clippy,rustfmt && rustup default "$RUST"
-      # A settings.xml that provides AndroidX (docs/testing.md), for the user that runs the tests.
-      - run: sudo mkdir -p /root/.m2 && printenv MAVEN_SETTINGS | sudo tee /root/.m2/settings.xml >/dev/null
-        env:
-          MAVEN_SETTINGS: ${{ vars.MAVEN_SETTINGS }}
       # Some tests mount file systems or change the user, and CI allows no test to be skipped.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
 

@@ -184,7 +184,13 @@ AGAIN = {
         [("mine", "open", 12)],
     ),
     "counter": ("", [EDIT, COUNT], f"{THEIR_EDIT}; {COUNT}; {COUNT}", C, [(None, 3)]),
-    "counter in somebody's row": ("", [COUNT], THEIR_JOB, C, [("theirs", 2)]),
+    "counter in somebody's row": (
+        "",
+        [EDIT, COUNT],
+        f"{THEIR_EDIT}; {THEIR_JOB}",
+        C,
+        [("theirs", 2)],
+    ),
     "only the named columns of an insert": (
         "",
         [NEW_JOB + " ON CONFLICT DO NOTHING"],
