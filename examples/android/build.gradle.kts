@@ -35,5 +35,6 @@ dependencies {
     implementation("io.quorumlite:quorumlite-room:0.4.0") { exclude(module = "quorumlite") }
     implementation("androidx.room3:room3-runtime:3.0.3")
     ksp("androidx.room3:room3-compiler:3.0.3")
+    kspAndroidTest("androidx.room3:room3-compiler:3.0.3")
     androidTestImplementation("androidx.test:runner:1.7.0")
 }

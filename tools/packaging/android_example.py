@@ -1,5 +1,6 @@
 """Runs the data layer of examples/android on the JVM (make example-test-android)."""
 
+import os
 import shutil
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from project import ROOT, run, say
 
 SOURCES = ROOT / "examples/android/src"
 SCHEMA = SOURCES / "main/kotlin/TodoDatabase.kt"
+NEXT_SCHEMA = SOURCES / "androidTest/kotlin/NextDatabase.kt"
 # The sources that use no Android API.
 DATA_LAYER = [SCHEMA, SOURCES / "main/kotlin/TodoStore.kt", SOURCES / "androidTest"]
 RESOURCES = ROOT / "examples/python/todo_migrations"
@@ -42,7 +44,7 @@ def generate() -> Path:
         "language-version": "2.3",
         "api-version": "2.3",
         "jdk-home": java_home(),
-        "source-roots": SCHEMA,
+        "source-roots": f"{SCHEMA}{os.pathsep}{NEXT_SCHEMA}",
         "libraries": class_path(resolve(ROOM_JVM)),
         "project-base-dir": SOURCES,
         "output-base-dir": folder,

@@ -15,7 +15,7 @@ class TodoServer : AutoCloseable {
     val addresses = runBlocking { cluster.nodes.map { checkNotNull(it.status().address) } }
     val token = runBlocking {
         node.createDatabase("users/bob")
-        node.createDatabase("users/ann", listOf(migration(1, "todo"), migration(2, "room")))
+        node.createDatabase("users/ann", listOf(migration(1, "todo")))
         node.issueToken("ann.phone", Rights.WRITE, databases = listOf("users/ann"))
     }
 

@@ -61,7 +61,7 @@ class TodoStore private constructor(val node: Node, private val room: TodoDataba
         suspend fun open(directory: String, servers: List<String>, token: String): TodoStore {
             val config = Config(directory, role = Role.LEARNER, join = servers, token = token, offlineWrites = true)
             val node = Quorumlite.open(config)
-            val driver = QuorumliteDriver(node)
+            val driver = QuorumliteDriver(node, serverSchema = true)
             val room = Room.databaseBuilder<TodoDatabase>("$directory.room").setDriver(driver).build()
             driver.onWrite(room.invalidationTracker::refreshAsync)
             return TodoStore(node, room)

@@ -14,9 +14,10 @@ import io.quorumlite.blocking.Cursor
  * lock after every write, and a `Flow` could not start offline. On Room's connections, that BEGIN is
  * therefore postponed until a statement needs the database.
  */
-internal class DriverConnection(private val session: Connection, onWrite: Runnable) : SQLiteConnection {
+internal class DriverConnection(private val session: Connection, serverSchema: Boolean, onWrite: Runnable) : SQLiteConnection {
     private val tracker = ChangeTracker(session, onWrite)
     private val migrationLock = MigrationLock(session)
+    private val schema = if (serverSchema) ServerSchema() else null
     private var isBeginPostponed = false
 
     /** Why the postponed BEGIN failed. It is repeated until the rollback, so that no later part commits alone. */
@@ -29,6 +30,11 @@ internal class DriverConnection(private val session: Connection, onWrite: Runnab
 
     override fun prepare(sql: String): SQLiteStatement {
         checkOpen()
+        val rewritten = if (schema == null) sql else schema.rewrite(sql)
+        return if (rewritten == null) DriverStatement(0, ::emptyList) { null } else compile(rewritten)
+    }
+
+    private fun compile(sql: String): SQLiteStatement {
         tracker.prepare(sql)?.let { return it }
         val info = translateErrors { session.describe(sql) }
         val first = sql.dropLast(info.tail.length)

@@ -13,8 +13,7 @@ import io.quorumlite.blocking.Connection
  * unavailable, an up-to-date database still opens, and a migration checks the version again.
  */
 internal class MigrationLock(private val session: Connection) {
-    /** The connection's statements so far; null once they cannot be Room's opening statements. */
-    private var history: String? = ""
+    private val opening = OpeningStatements()
 
     /** The version just before Room's read. Set until the statement after that read. */
     private var version: Long? = null
@@ -25,8 +24,7 @@ internal class MigrationLock(private val session: Connection) {
             version = null
             return afterVersionRead(sql, expected)
         }
-        history = history?.plus("$sql;")?.takeIf { it.length < MAX_HISTORY }
-        if (history?.matches(OPENING) == true) {
+        if (opening.isVersionRead(sql)) {
             tryLock()
             version = readVersion()
         }
@@ -62,8 +60,5 @@ internal class MigrationLock(private val session: Connection) {
 
     private companion object {
         const val BEGIN = "BEGIN EXCLUSIVE TRANSACTION"
-        const val MAX_HISTORY = 200
-        val OPENING =
-            Regex("PRAGMA busy_timeout;(PRAGMA (busy_timeout|journal_mode|synchronous) = \\w+;){2,3}PRAGMA user_version;")
     }
 }

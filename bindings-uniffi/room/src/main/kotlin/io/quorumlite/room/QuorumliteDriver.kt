@@ -19,7 +19,10 @@ import java.util.concurrent.CopyOnWriteArrayList
  *
  * Calls throw `SQLiteException`. Its cause is the [io.quorumlite.QuorumliteException], if there is one.
  */
-public class QuorumliteDriver private constructor(private val connect: (String) -> Connection) : SQLiteDriver {
+public class QuorumliteDriver private constructor(
+    private val connect: (String) -> Connection,
+    private val serverSchema: Boolean,
+) : SQLiteDriver {
     private val listeners = CopyOnWriteArrayList<Runnable>()
 
     /**
@@ -27,15 +30,25 @@ public class QuorumliteDriver private constructor(private val connect: (String) 
      * file `NAME` is imported once, and left unchanged.
      *
      * @param options the query of a `quorumlite:` URL, such as `listen=10.0.0.2:7001&join=10.0.0.1:7001&secret=...`.
+     * @param serverSchema as in the constructor that takes a [Database].
      */
     @JvmOverloads
-    public constructor(options: String = "") : this({ name -> Connection.open(url(name, options), SETTINGS) })
+    public constructor(options: String = "", serverSchema: Boolean = false) :
+        this({ name -> Connection.open(url(name, options), SETTINGS) }, serverSchema)
 
-    /** Uses [database], whatever name Room is given. The application closes its node after Room. */
-    public constructor(database: Database) : this({ _ -> Connection.open(database, SETTINGS) })
+    /**
+     * Uses [database], whatever name Room is given. The application closes its node after Room.
+     *
+     * @param serverSchema whether the servers own the schema, as they do for a device with a token. Room then
+     *   opens any version, and neither creates, migrates nor checks tables: a call that needs a missing table or
+     *   column fails with its name. Room calls `Callback.onCreate` at each start, and SQL in it fails.
+     */
+    @JvmOverloads
+    public constructor(database: Database, serverSchema: Boolean = false) :
+        this({ _ -> Connection.open(database, SETTINGS) }, serverSchema)
 
     override fun open(fileName: String): SQLiteConnection =
-        translateErrors { DriverConnection(connect(fileName)) { listeners.forEach(Runnable::run) } }
+        translateErrors { DriverConnection(connect(fileName), serverSchema) { listeners.forEach(Runnable::run) } }
 
     /**
      * Calls [listener] on a background thread after writes on any node, while Room observes a table.

@@ -63,8 +63,8 @@ class ClusterTest {
         }
 
     /** Each instance has its own name, and thus its own lock file, as on separate machines. */
-    private fun room(database: Database, version: Int = 1): RoomDatabase {
-        val driver = QuorumliteDriver(database)
+    private fun room(database: Database, version: Int = 1, serverSchema: Boolean = false): RoomDatabase {
+        val driver = QuorumliteDriver(database, serverSchema)
         val builder = Room.databaseBuilder("$dir/room${opened.size}") { TestDatabase(version) }
         val db = builder.setDriver(driver).addMigrations(AddRow).build()
         driver.onWrite(db.invalidationTracker::refreshAsync)
@@ -212,6 +212,41 @@ class ClusterTest {
         for (write in rejected) device.outbox.applyAgain(write.id)
         assertEquals(List(6) { "phone" } + listOf(null, null), sync())
         assertEquals(0, device.outbox.rejected().size)
+    }
+
+    @Test
+    fun `with the server's schema, Room opens any version and hash, and changes neither`() = withLeader { leader ->
+        val early = room(leader, serverSchema = true)
+        val error = runCatching { early.count() }
+        assertTrue("no such table: Item" in "$error", "$error")
+        assertEquals(0, leader.query("SELECT * FROM sqlite_master WHERE name IN ('Item', 'room_master_table')").size)
+
+        room(leader, version = 2).count()
+        leader.execute("UPDATE room_master_table SET identity_hash = 'other'")
+        assertEquals(0, early.count())
+        for (version in 1..3) {
+            val db = room(leader, version, serverSchema = true)
+            db.withWriteTransaction { executeSQL("INSERT INTO Item VALUES (1)") }
+            assertEquals(version, db.count())
+            val stored = listOf("PRAGMA user_version", "SELECT identity_hash FROM room_master_table WHERE id = 42 LIMIT 1").map { sql ->
+                db.useWriterConnection { writer -> writer.usePrepared(sql) { it.apply { step() }.getText(0) } }
+            }
+            assertEquals(listOf("2", "other"), stored)
+        }
+    }
+
+    @Test
+    fun `with the server's schema, a callback cannot fill the database at each start`() = withLeader { leader ->
+        val owner = room(leader).apply { count() }
+        val fill = object : RoomDatabase.Callback() {
+            override suspend fun onCreate(connection: SQLiteConnection) = connection.execSQL("INSERT INTO Item VALUES (1)")
+        }
+        val builder = Room.databaseBuilder("$dir/filled") { TestDatabase(1) }
+        val db = builder.setDriver(QuorumliteDriver(leader, serverSchema = true)).addCallback(fill).build()
+        opened.add(AutoCloseable(db::close))
+        val error = runCatching { db.count() }
+        assertTrue("Callback.onCreate cannot run SQL" in "$error", "$error")
+        assertEquals(0, owner.count())
     }
 
     @Test
