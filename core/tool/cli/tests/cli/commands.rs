@@ -224,9 +224,9 @@ fn every_command_has_help() {
     assert_eq!(count, 29 + usize::from(cfg!(feature = "http")) + has_files);
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
-    // The program itself and the eight actions of `databases`, `feeds` and `tokens` also have
+    // The program itself and the nine actions of `databases`, `feeds` and `tokens` also have
     // pages, as do the three of `files`.
-    assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 9 + 3 * has_files);
+    assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 10 + 3 * has_files);
     assert!(outcome(&run(quorumlite("man"), "")).1.contains("Exit status"));
     let (status, _, err) = outcome(&run(quorumlite("status --json"), ""));
     let error: Value = serde_json::from_str(&err).expect("JSON");
