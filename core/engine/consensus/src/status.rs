@@ -92,4 +92,9 @@ impl Consensus {
     pub fn last_log_index(&self) -> u64 {
         self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0)
     }
+
+    /// Whether this node's log has an entry at `index` now.
+    pub fn has_entry(&self, index: u64) -> bool {
+        self.log.term_at(index).is_some()
+    }
 }

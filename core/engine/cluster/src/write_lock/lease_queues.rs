@@ -82,7 +82,6 @@ impl LeaseQueues {
     /// They then last until `expiry`.
     pub(super) fn update(&mut self, request: &LeasesRequest, expiry: Instant) {
         let LeasesRequest { instance, sequence, .. } = *request;
-        self.reported_index = self.reported_index.max(request.index);
         if self.nodes.get(&instance).is_some_and(|node| node.sequence > sequence) {
             return;
         }

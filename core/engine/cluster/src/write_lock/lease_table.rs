@@ -93,9 +93,15 @@ impl LeaseTable {
     }
 
     fn record(&self, request: &LeasesRequest, term: u64) {
+        // A leader has every committed entry. An index beyond its log is of another history, and
+        // every writer would wait for it in vain.
+        let is_known = self.replica.consensus.has_entry(request.index);
         let mut queues = self.queues.lock();
         if queues.term < term {
             *queues = LeaseQueues::new(term, self.begin_grace());
+        }
+        if is_known {
+            queues.reported_index = queues.reported_index.max(request.index);
         }
         queues.update(request, env::now() + self.replica.consensus.timing().write_lease());
     }
