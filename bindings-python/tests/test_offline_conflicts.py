@@ -122,6 +122,30 @@ CONFLICTS = {
         "REPLACE INTO item VALUES ('1', 2)",
         "UPDATE item SET n = 3",
     ),
+    "replace of a row to which its table refers": (
+        JOBS + "ALTER TABLE job ADD up REFERENCES job ON DELETE SET NULL;"
+        "UPDATE job SET up = 'a' WHERE id = 'b'",
+        REPLACE,
+        THEIR_EDIT,
+    ),
+    "replace beside a trigger that inserts first": (
+        JOBS + "CREATE TRIGGER first BEFORE INSERT ON job WHEN new.id = 'a'"
+        "BEGIN INSERT INTO job(id) VALUES ('b') ON CONFLICT DO NOTHING; END",
+        REPLACE,
+        THEIR_EDIT,
+    ),
+    "replace of a key from a default": (
+        "CREATE TABLE job(id NOT NULL DEFAULT 'a' PRIMARY KEY, text);"
+        "INSERT INTO job VALUES ('a', 'old')",
+        "REPLACE INTO job VALUES (NULL, 'mine')",
+        THEIR_EDIT,
+    ),
+    "edit of a deleted row that a cascade changes too": (
+        JOBS + "ALTER TABLE job ADD up REFERENCES job ON UPDATE CASCADE;"
+        "UPDATE job SET up = 'a' WHERE id = 'b'",
+        "UPDATE job SET id = iif(id = 'a', 'c', id), text = 'mine'",
+        "DELETE FROM job WHERE id = 'b'",
+    ),
     "update that replaces": (JOBS, "UPDATE OR REPLACE job SET id = 'a' WHERE id = 'b'", THEIR_EDIT),
     "replace beside a trigger that fires itself": (JOBS + STAMPS, REPLACE, THEIR_EDIT),
     "replace beside a delete trigger": (JOBS + ON_DELETE, REPLACE, THEIR_EDIT),

@@ -214,6 +214,20 @@ AGAIN = {
         "SELECT job.id, finding.id FROM job, finding",
         [("b", "f")],
     ),
+    "child of a replaced row that has moved": (
+        FINDINGS,
+        ["REPLACE INTO job(id, text) VALUES ('a', 'mine')"],
+        "UPDATE finding SET job = 'b'",
+        "SELECT job.text, finding.job FROM job, finding WHERE job.id = 'a'",
+        [("mine", "b")],
+    ),
+    "replace of two rows": (
+        "UPDATE job SET n = 2 WHERE id = 'b'; CREATE UNIQUE INDEX one ON job(n);",
+        ["REPLACE INTO job(id, text, n) VALUES ('a', 'mine', 2)"],
+        THEIR_EDIT,
+        "SELECT id, text, n FROM job",
+        [("a", "mine", 2)],
+    ),
     "branch that has moved": (
         "CREATE TABLE tree(id PRIMARY KEY, parent REFERENCES tree ON DELETE CASCADE);"
         "INSERT INTO tree VALUES (1, NULL), (2, 1), (3, 2), (4, 1), (5, NULL);",

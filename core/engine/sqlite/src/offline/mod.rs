@@ -10,4 +10,4 @@ mod placeholders;
 mod rules;
 mod schema;
 
-pub(crate) use self::schema::{ForeignKey, TableKind, UniqueKey};
+pub(crate) use self::schema::{ForeignKey, KeyColumn, TableKind, UniqueKey};

@@ -7,6 +7,7 @@ use crate::authorizer::APPEND_ONLY_TABLE;
 use crate::connection::{Connection, Limits};
 use crate::error::convert;
 use crate::row_changes::Column;
+use crate::sql::tokens;
 
 /// Any other primary key has an index.
 const INTEGER_KEY: &str = "SELECT c.name FROM pragma_table_list(?1) t, pragma_table_info(?1, 'main') c \
@@ -23,12 +24,19 @@ const FOREIGN_KEYS: &str = "SELECT k.id, k.\"table\", k.\"from\", \
     WHERE iif(k.\"to\" IS NULL, pk = k.seq + 1, name = k.\"to\" COLLATE NOCASE)), \
     k.on_update, k.on_delete FROM pragma_foreign_key_list(?, 'main') k ORDER BY k.id";
 /// The column of an expression has no name.
-const UNIQUE_KEYS: &str = "SELECT l.seq, iif(l.partial, NULL, i.name), i.coll \
-    FROM pragma_index_list(?, 'main') l, pragma_index_xinfo(l.name, 'main') i \
+const UNIQUE_KEYS: &str = "SELECT l.seq, iif(l.partial, NULL, i.name), i.coll, \
+    (SELECT dflt_value FROM pragma_table_info(?1, 'main') WHERE name = i.name AND \"notnull\") \
+    FROM pragma_index_list(?1, 'main') l, pragma_index_xinfo(l.name, 'main') i \
     WHERE l.\"unique\" AND i.key ORDER BY l.seq";
 
-/// Columns, each with its collation.
-pub(crate) type UniqueKey = Vec<(String, String)>;
+pub(crate) type UniqueKey = Vec<KeyColumn>;
+
+pub(crate) struct KeyColumn {
+    pub(crate) name: String,
+    pub(crate) collation: String,
+    /// The expression that REPLACE puts in the place of a NULL.
+    pub(crate) default: Option<String>,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TableKind {
@@ -128,12 +136,21 @@ impl Connection {
         Ok(parts.chunk_by(|earlier, later| earlier.0 == later.0).filter_map(foreign_key).collect())
     }
 
-    /// The unique keys of `table`, or `None` if one is partial or has an expression.
+    /// The unique keys of `table`, or `None` if one is partial, has an expression, or has a default
+    /// that is only a word. SQLite would take that for a column anywhere else.
     pub(crate) fn unique_keys(&mut self, table: &str) -> Result<Option<Vec<UniqueKey>>> {
-        type Part = (i64, Option<String>, String);
+        type Part = (i64, Option<String>, String, Option<String>);
         let mut parts: Vec<Part> = self.find(UNIQUE_KEYS, [table], |row| row.try_into())?;
-        parts.extend(self.integer_key(table)?.map(|key| (-1, Some(key), "BINARY".to_owned())));
-        let column = |(_, name, collation): &Part| Some((name.clone()?, collation.clone()));
+        parts.extend(self.integer_key(table)?.map(|key| (-1, Some(key), "BINARY".into(), None)));
+        let is_word = |sql: &String| {
+            tokens(sql).count() == 1
+                && !sql.starts_with(|it: char| it == '\'' || it.is_ascii_digit())
+        };
+        let column = |part: &Part| {
+            let (_, name, collation, default) = part.clone();
+            let name = name.filter(|_| !default.as_ref().is_some_and(is_word))?;
+            Some(KeyColumn { name, collation, default })
+        };
         let keys = parts.chunk_by(|earlier, later| earlier.0 == later.0);
         Ok(keys.map(|parts| parts.iter().map(column).collect()).collect())
     }

@@ -6,6 +6,7 @@ use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
+use super::cascades::mark_cascades;
 use super::compare::{Mismatch, conflict};
 use super::fingerprint::row_id;
 use super::plan::{Plan, Purpose};
@@ -100,6 +101,7 @@ impl<'a> Auditor<'a> {
         if has_failed && connection.changes() == 0 {
             seen.rows.clear();
         }
+        mark_cascades(&plan, &mut seen.rows);
         seen.rows = merge(&plan, seen.rows);
         // A statement that changes a virtual table directly changes nothing else.
         if matches!(&plan.watches[..], [only] if only.is_counting()) && seen.rows.is_empty() {
@@ -139,7 +141,10 @@ fn merge(plan: &Plan, events: Vec<RowChange>) -> Vec<RowChange> {
             positions.insert(id, position);
         }
         match rows.get_mut(position) {
-            Some(row) => row.new = event.new,
+            Some(row) => {
+                row.new = event.new;
+                row.is_cascade &= event.is_cascade;
+            }
             None => rows.push(event),
         }
     }

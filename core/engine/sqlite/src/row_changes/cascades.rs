@@ -3,13 +3,32 @@
 
 use std::collections::BTreeMap;
 
-use super::fingerprint::row_id;
+use quorumlite_base::settings::ConnectionSetting;
+
+use super::fingerprint::{is_same, row_id};
+use super::plan::Plan;
 use super::{ChangedTable, RowChange};
 use crate::offline::ForeignKey;
 
+/// Marks the `rows` that the watches of `plan` have reported, before they are merged.
+pub(super) fn mark_cascades(plan: &Plan, rows: &mut [RowChange]) {
+    if plan.settings.get(ConnectionSetting::ForeignKeys) == Some(false) {
+        return;
+    }
+    let tables = || plan.watches.iter().map(|watch| &watch.table).enumerate();
+    for (child, watch) in tables().zip(&plan.watches) {
+        for key in watch.references.iter().map(|reference| &reference.foreign_key) {
+            if let Some(parent) = tables().find(|(_, it)| it.name.eq_ignore_ascii_case(&key.parent))
+            {
+                mark(rows, key, child, parent);
+            }
+        }
+    }
+}
+
 /// Marks those `rows` of the table `child` that `key` has changed. Each table comes with its number
 /// in the rows. SQLite reports a child before its parent, so a cycle keeps its first cause.
-pub(super) fn mark(
+fn mark(
     rows: &mut [RowChange],
     key: &ForeignKey,
     (child, child_table): (usize, &ChangedTable),
@@ -27,7 +46,8 @@ pub(super) fn mark(
         let Some(old) = &row.old else { continue };
         let id_of = |values: &[_], at: &[usize]| row_id("", at.iter().map(|at| &values[*at]));
         if row.table == child && actions.get(&id_of(old, &own)) == Some(&row.new.is_none()) {
-            row.is_cascade = true;
+            let is_kept = |(at, new)| own.contains(&at) || is_same(&old[at], new);
+            row.is_cascade |= row.new.iter().flatten().enumerate().all(is_kept);
         }
         if row.table != parent || its.iter().any(|at| old[*at].is_null()) {
             continue;

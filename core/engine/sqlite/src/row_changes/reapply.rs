@@ -45,7 +45,11 @@ impl Reapplied {
             let foreign_keys = original.settings.get(ConnectionSetting::ForeignKeys);
             let settings =
                 ConnectionSettings::default().with(ConnectionSetting::ForeignKeys, foreign_keys);
-            for row in changes.of_statement(position).iter().filter(|row| !row.is_cascade) {
+            let mut rows = Vec::from_iter(changes.of_statement(position));
+            rows.retain(|row| !row.is_cascade);
+            // A deleted row may have been in the way of another.
+            rows.sort_by_key(|row| row.new.is_some());
+            for row in rows {
                 let table = &changes.tables[row.table];
                 let (sql, values) = match (&row.old, &row.new) {
                     (None, Some(new)) => insert(table, new),

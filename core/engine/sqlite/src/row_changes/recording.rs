@@ -1,11 +1,9 @@
 //! [`Recording`]: what a device notes about a new write.
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
-use quorumlite_base::settings::ConnectionSetting;
 use quorumlite_base::value::Value;
 
 use super::additions::amount;
-use super::cascades;
 use super::fingerprint::{is_same, row_id};
 use super::plan::Plan;
 use super::triggers::Watch;
@@ -43,7 +41,7 @@ impl Recording {
         &mut self,
         position: usize,
         plan: &Plan,
-        mut seen: Seen,
+        seen: Seen,
         outcome: &Outcome,
     ) -> Result<()> {
         self.bytes += seen.bytes;
@@ -59,7 +57,6 @@ impl Recording {
         }
         self.footprint.deletes |= plan.deletes_from_virtual_table;
         self.footprint.referred.extend(seen.referred.into_iter().map(|id| id as u64));
-        mark_cascades(plan, &mut seen.rows);
         let mut tables = vec![None; plan.watches.len()];
         for row in seen.rows {
             let watch = &plan.watches[row.table];
@@ -100,21 +97,6 @@ impl Footprint {
         self.changed.extend(old);
         self.inserted.extend(new.filter(|_| new != old));
         self.deletes |= new.is_none();
-    }
-}
-
-fn mark_cascades(plan: &Plan, rows: &mut [RowChange]) {
-    if plan.settings.get(ConnectionSetting::ForeignKeys) == Some(false) {
-        return;
-    }
-    let tables = || plan.watches.iter().map(|watch| &watch.table).enumerate();
-    for (child, watch) in tables().zip(&plan.watches) {
-        for key in watch.references.iter().map(|reference| &reference.foreign_key) {
-            if let Some(parent) = tables().find(|(_, it)| it.name.eq_ignore_ascii_case(&key.parent))
-            {
-                cascades::mark(rows, key, child, parent);
-            }
-        }
     }
 }
 

@@ -45,9 +45,7 @@ impl Connection {
                 continue;
             }
             let is_watched = is_offline && self.is_own_change(used)?;
-            if self.has_delete_trigger(used)?
-                || is_watched && self.unique_keys(&used.table)?.is_none()
-            {
+            if self.has_delete_trigger(used)? || is_watched && !self.can_look_up(used, &uses)? {
                 return Ok(settings.with(ConnectionSetting::RecursiveTriggers, true));
             }
         }
@@ -100,6 +98,21 @@ impl Connection {
             next += 1;
         }
         Ok(replacing)
+    }
+
+    /// Whether a watch can find the rows that `used` replaces. A BEFORE trigger of the application
+    /// runs after that search, so it must not be able to write the table.
+    fn can_look_up(&mut self, used: &TableUse, uses: &BTreeSet<TableUse>) -> Result<bool> {
+        let writes_table = |other: &TableUse| {
+            other.table == used.table && other.code != ffi::SQLITE_READ && other.accessor.is_some()
+        };
+        let is_before = |sql: &String| {
+            let word = tokens(sql).find(|token| is_one_of(token, &["AFTER", "ON"]));
+            word.is_some_and(|word| word.eq_ignore_ascii_case("ON"))
+        };
+        let may_interfere = uses.iter().any(writes_table)
+            && self.find_texts(TRIGGERS, [&used.table])?.iter().any(is_before);
+        Ok(!may_interfere && self.unique_keys(&used.table)?.is_some())
     }
 
     fn has_delete_trigger(&mut self, used: &TableUse) -> Result<bool> {

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::ChangedTable;
 use super::plan::Operations;
-use crate::offline::{ForeignKey, UniqueKey};
+use crate::offline::{ForeignKey, KeyColumn, UniqueKey};
 use crate::sql::quote;
 
 /// The name of the function that they call, and the beginning of their own. Its arguments are the ID
@@ -150,17 +150,29 @@ fn displaced(table: &ChangedTable, keys: &[UniqueKey], is_update: bool) -> Vec<R
         return Vec::new();
     }
     let equals_new = |row: &str, key: &UniqueKey| {
-        let equal = |(name, collation): &(String, String)| {
-            format!("{row}.{0} = new.{0} COLLATE {1}", quote(name), quote(collation))
+        let equal = |KeyColumn { name, collation, default }: &KeyColumn| {
+            let name = quote(name);
+            let new = match default {
+                Some(default) => format!("coalesce(new.{name}, {default})"),
+                None => format!("new.{name}"),
+            };
+            format!("{row}.{name} = {new} COLLATE {}", quote(collation))
         };
         Vec::from_iter(key.iter().map(equal)).join(" AND ")
     };
-    // A row that keeps its key is not in its own way.
-    let conflict = |key| match is_update {
-        true => format!("{} AND ({}) IS NOT 1", equals_new("p", key), equals_new("old", key)),
-        false => equals_new("p", key),
-    };
-    let condition = Vec::from_iter(keys.iter().map(conflict)).join(" OR ");
-    let source = format!(" FROM main.{} p WHERE {condition}", quote(&table.name));
-    vec![Report::of(BEGUN, table, &[]), Report { source, ..Report::of(DISPLACED, table, &["p"]) }]
+    let mut reports = vec![Report::of(BEGUN, table, &[])];
+    // Each key needs its own query, because SQLite uses no index for an OR of such terms.
+    let mut is_not_reported = String::new();
+    for key in keys {
+        let mut conflict = equals_new("p", key);
+        if is_update {
+            // A row that keeps its key is not in its own way.
+            conflict += &format!(" AND ({}) IS NOT 1", equals_new("old", key));
+        }
+        let source =
+            format!(" FROM main.{} p WHERE {conflict}{is_not_reported}", quote(&table.name));
+        reports.push(Report { source, ..Report::of(DISPLACED, table, &["p"]) });
+        is_not_reported += &format!(" AND ({conflict}) IS NOT 1");
+    }
+    reports
 }

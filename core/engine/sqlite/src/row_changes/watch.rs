@@ -56,8 +56,9 @@ struct Collector {
     watches: Vec<(i64, Vec<bool>)>,
     /// The values of an event that needs more calls.
     values: Vec<Value>,
-    /// By watch, the rows that its next insert or update replaces, unless that is skipped.
-    displaced: BTreeMap<usize, Vec<Vec<Value>>>,
+    /// By watch, the rows in the way of each insert or update that has begun. A foreign key action
+    /// may begin another within it. One that is skipped stays below the later ones.
+    displaced: BTreeMap<usize, Vec<Vec<Vec<Value>>>>,
     seen: Seen,
 }
 
@@ -203,11 +204,15 @@ impl Collector {
             UPDATED if count == 2 * width => (take(width), take(0)),
             DELETED if count == width => (None, take(0)),
             BEGUN => {
-                self.displaced.remove(&table);
+                self.displaced.entry(table).or_default().push(Vec::new());
+                self.seen.bytes += size_of::<Vec<Value>>();
                 return;
             }
             DISPLACED if count == width => {
-                self.displaced.entry(table).or_default().extend(take(0));
+                let values = take(0);
+                if let Some(rows) = self.displaced.get_mut(&table).and_then(|all| all.last_mut()) {
+                    rows.extend(values);
+                }
                 return;
             }
             REFERRED => {
@@ -220,7 +225,7 @@ impl Collector {
         };
         let change = |old, new| RowChange { table, old, new, ..RowChange::default() };
         if new.is_some() {
-            let replaced = self.displaced.remove(&table).unwrap_or_default();
+            let replaced = self.displaced.get_mut(&table).and_then(Vec::pop).unwrap_or_default();
             self.seen.rows.extend(replaced.into_iter().map(|old| change(Some(old), None)));
         }
         self.seen.rows.push(change(old, new));
