@@ -191,6 +191,13 @@ AGAIN = {
         C,
         [("theirs", 2)],
     ),
+    "all named columns of an upsert": (
+        "",
+        ["INSERT INTO job(id, text, n) VALUES ('c', 'mine', 3) ON CONFLICT DO UPDATE SET n = 3"],
+        THEIR_JOB,
+        C,
+        [("mine", 3)],
+    ),
     "only the named columns of an insert": (
         "",
         [NEW_JOB + " ON CONFLICT DO NOTHING"],

@@ -72,8 +72,6 @@ pub struct ChangedColumn {
     #[prost(bool, tag = "4")]
     pub is_last_wins: bool,
     #[prost(bool, tag = "5")]
-    pub is_only_inserted: bool,
-    #[prost(bool, tag = "6")]
     pub is_unnamed: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -12,7 +12,6 @@ pub(crate) fn changes_to_proto(changes: &RowChanges) -> proto::RowChanges {
         name: column.name,
         is_key: column.is_key,
         is_addition: column.is_addition,
-        is_only_inserted: column.is_only_inserted,
         is_unnamed: column.is_unnamed,
         is_last_wins: column.is_last_wins,
     };
@@ -38,7 +37,6 @@ pub fn changes_from_proto(changes: proto::RowChanges) -> Result<RowChanges> {
         name: column.name,
         is_key: column.is_key,
         is_addition: column.is_addition,
-        is_only_inserted: column.is_only_inserted,
         is_unnamed: column.is_unnamed,
         is_last_wins: column.is_last_wins,
     };

@@ -55,8 +55,6 @@ pub struct Column {
     pub is_key: bool,
     /// The statement adds to it, as in `n = n - 1`.
     pub is_addition: bool,
-    /// The statement is an upsert that sets it only in a new row.
-    pub is_only_inserted: bool,
     /// The statement is an insert that leaves it to its default.
     pub is_unnamed: bool,
     /// The application has exempted it from all comparisons.

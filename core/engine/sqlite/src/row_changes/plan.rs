@@ -170,13 +170,10 @@ impl Connection {
             names.iter().any(|name| declared.iter().any(|known| known.eq_ignore_ascii_case(name)))
         };
         let added: Vec<_> = texts.iter().flat_map(|sql| added_columns(sql)).collect();
-        let is_upsert =
-            operations.inserts && !operations.removes_rows() && !operations.assigned.is_empty();
         table.last_update_wins = is_declared("*");
         for column in table.columns.iter_mut().filter(|column| !column.is_key) {
             column.is_last_wins = is_declared(&column.name);
             let is_assigned = operations.assigned.contains(&column.name);
-            column.is_only_inserted = is_upsert && !is_assigned;
             column.is_addition =
                 is_assigned && added.iter().any(|name| name.eq_ignore_ascii_case(&column.name));
             column.is_key = !table.has_primary_key && !column.is_last_wins && !column.is_addition;

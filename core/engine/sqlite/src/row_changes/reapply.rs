@@ -102,8 +102,7 @@ fn insert(table: &ChangedTable, values: &[Value]) -> Bound {
     let mut sql = format!("INSERT INTO {target}({names}) VALUES ({marks})");
     if table.has_primary_key {
         let key = list(table.columns.iter().filter(|it| it.is_key).map(|it| quote(&it.name)));
-        let others =
-            table.columns.iter().filter(|it| !it.is_key && !it.is_only_inserted && !it.is_unnamed);
+        let others = table.columns.iter().filter(|it| !it.is_key && !it.is_unnamed);
         let assign = |column: &Column| {
             assignment(column, column.is_addition, &format!("excluded.{}", quote(&column.name)))
         };
