@@ -552,7 +552,10 @@ pub mod admin_call {
 /// A call that changes the node or its cluster, and is answered with no body.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdminCommand {
-    #[prost(oneof = "admin_command::Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(
+        oneof = "admin_command::Command",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
+    )]
     pub command: ::core::option::Option<admin_command::Command>,
 }
 /// Nested message and enum types in `AdminCommand`.

@@ -188,7 +188,10 @@ pub struct Command {
     /// With `create_feed`: the feed's ID and the end of its snapshot.
     #[prost(message, optional, tag = "15")]
     pub records: ::core::option::Option<FeedRecords>,
-    #[prost(oneof = "command::Action", tags = "4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 16, 21")]
+    #[prost(
+        oneof = "command::Action",
+        tags = "4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 16, 21"
+    )]
     pub action: ::core::option::Option<command::Action>,
 }
 /// Nested message and enum types in `Command`.
