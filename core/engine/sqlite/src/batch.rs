@@ -10,12 +10,13 @@ use quorumlite_base::error::{ConflictCause, Error, ErrorCode, ErrorKind, Result}
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use rusqlite::ffi;
 
+use crate::audit::{Audit, Auditor};
 use crate::connection::{Connection, Limits, Outcome};
 use crate::deferred::{Deferred, RowLog, WrittenRows};
 use crate::error::{convert, deferred_violation, locate};
 use crate::hooks::timed_out;
 use crate::policy::{Origin, Scope};
-use crate::row_changes::{Audit, Auditor, Recording};
+use crate::row_changes::Recording;
 use crate::sql::{Pragma, Verb, after_blanks, reads_counters};
 use crate::step::Step;
 
@@ -275,7 +276,7 @@ impl Connection {
     ) -> Results {
         let Request { statements, steps, origin, .. } = *request;
         self.set_policy(if steps.is_empty() { Scope::Batch } else { Scope::Replay }, origin);
-        let mut auditor = audit.map(|audit| Auditor::new(self, request, audit));
+        let mut auditor = audit.map(|audit| Auditor::new(self, statements, steps, audit));
         let mut results = Vec::with_capacity(statements.len());
         let has_sql = statements.iter().any(|statement| !after_blanks(&statement.sql).is_empty());
         for (position, statement) in statements.iter().enumerate() {

@@ -14,6 +14,7 @@
 
 mod access;
 mod admission;
+mod audit;
 mod authorizer;
 mod batch;
 mod bind;
@@ -23,6 +24,7 @@ mod copy;
 mod deferred;
 mod dump;
 mod error;
+mod failed_step;
 mod fork;
 mod functions;
 mod guards;
@@ -37,6 +39,7 @@ mod pool;
 mod prepared;
 mod program;
 mod row_changes;
+mod schema;
 mod settings;
 #[cfg(unix)]
 mod spare_stack;

@@ -8,7 +8,7 @@ use quorumlite_vfs::with_recorded;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 use crate::connection::{Connection, Limits, Outcome};
-use crate::guards::failed_steps::FailedStep;
+use crate::failed_step::FailedStep;
 use crate::sql::has_keyword;
 
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -7,10 +7,12 @@
 
 #[cfg(test)]
 mod fuzz;
+mod limits;
 mod row_changes;
 mod value;
 mod write;
 
+pub use limits::*;
 pub use quorumlite_consensus::codec::*;
 pub use row_changes::*;
 pub use value::*;

@@ -14,10 +14,10 @@ use quorumlite_system::proto::{self as system, Command, Receipt, RequestId};
 use quorumlite_system::tokens::StoredToken;
 use quorumlite_system::{Action, Key};
 
-use crate::codec::{decode, encode, malformed};
+use crate::codec::{MAX_CHANGES_BYTES, decode, encode, malformed};
 use crate::identity::scoped_id;
 use crate::proto::{self, Method};
-use crate::writes::{MAX_CHANGES_BYTES, MAX_COMMAND_BYTES, MAX_STATEMENTS, not_applied};
+use crate::writes::{MAX_COMMAND_BYTES, MAX_STATEMENTS, not_applied};
 
 /// Above any request of this library.
 const MAX_BYTES: usize = MAX_COMMAND_BYTES + MAX_CHANGES_BYTES + (2 << 20);

@@ -9,10 +9,9 @@ use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{Limits, Origin, Reapplied, Scope};
 
 use super::PendingWrites;
-use crate::codec;
+use crate::codec::{self, check_size};
 use crate::directory::outbox_files::WriteState;
 use crate::proto::{Clock, OutboxRecord, RowChange};
-use crate::writes::check_size;
 
 impl PendingWrites {
     /// The rejected writes, oldest first, with what the device now has in their rows.

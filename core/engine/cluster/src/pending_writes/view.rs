@@ -22,10 +22,9 @@ use quorumlite_sqlite::{
 };
 
 use super::rejections::{Rejections, failed_dependency};
-use crate::codec;
+use crate::codec::{self, MAX_CHANGES_BYTES};
 use crate::proto::{self, OutboxRecord};
 use crate::replica::decided_writes::{DecidedWrites, Outcome};
-use crate::writes::MAX_CHANGES_BYTES;
 
 /// How long a write may run again. The leader allows as much.
 const REPLAY_TIME: Duration = Duration::from_secs(10);

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use quorumlite_base::env::InjectedBug;
-use quorumlite_base::error::{Error, ErrorCode, Result, WireError};
+use quorumlite_base::error::{Result, WireError};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::{Deferred, Origin, RowChanges, Step};
@@ -14,12 +14,6 @@ use quorumlite_system::{CommandResult, Key, changed_keys, result_dropped};
 use crate::codec;
 use crate::proto;
 
-/// The largest write, in bytes of SQL and parameters.
-pub const MAX_COMMAND_BYTES: usize = 16 << 20;
-/// The limit on the encoded rows with which a write from an outbox is compared, in bytes.
-pub(crate) const MAX_CHANGES_BYTES: usize = 12 << 20;
-/// The most statements in one write.
-pub const MAX_STATEMENTS: usize = 100_000;
 /// The most writes in a group, and in one commit of the leader.
 pub const MAX_GROUP_WRITES: usize = 512;
 /// No further write joins a commit of this many bytes of SQL and parameters.
@@ -110,18 +104,6 @@ impl Identified {
         let bytes = write.bytes + deferred.changes.as_ref().map_or(0, RowChanges::size);
         Ok(Identified { deferred, requires, bytes, ..write })
     }
-}
-
-/// Rejects a write that exceeds the size limits.
-pub fn check_size(bytes: usize, statements: usize) -> Result<()> {
-    if bytes <= MAX_COMMAND_BYTES && statements <= MAX_STATEMENTS {
-        return Ok(());
-    }
-    let message = format!(
-        "a write is limited to {MAX_COMMAND_BYTES} bytes and {MAX_STATEMENTS} statements, but this \
-         one has {bytes} bytes and {statements} statements; split it into several"
-    );
-    Err(Error::new(ErrorCode::BusyCommandTooLarge, message).with_retryable(false))
 }
 
 /// Encodes the results of a group. Those beyond the size limit become `RESULT_DROPPED`.

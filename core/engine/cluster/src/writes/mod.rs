@@ -32,12 +32,10 @@ use quorumlite_system::{
 };
 
 use self::executor::{Attempt, Executor};
-pub(crate) use self::messages::{Identified, MAX_CHANGES_BYTES};
-pub use self::messages::{
-    MAX_COMMAND_BYTES, MAX_GROUP_BYTES, MAX_GROUP_WRITES, MAX_STATEMENTS, check_size,
-    group_from_proto, group_to_proto,
-};
+pub(crate) use self::messages::Identified;
+pub use self::messages::{MAX_GROUP_BYTES, MAX_GROUP_WRITES, group_from_proto, group_to_proto};
 use crate::codec;
+pub use crate::codec::{MAX_COMMAND_BYTES, MAX_STATEMENTS, check_size};
 use crate::databases::Databases;
 use crate::files::Folders;
 use crate::peers::Peers;

@@ -38,7 +38,7 @@ use crate::guards::rebuilds::{Rebuilds, dependent_children, has_children};
 use crate::hooks::Hooks;
 use crate::policy::{Origin, Policy, Scope};
 use crate::prepared::Prepared;
-use crate::row_changes::Watching;
+use crate::row_changes::collector::Watching;
 use crate::{functions, memory, settings, stack};
 
 /// The limit on a value or a row in SQL from the network, in bytes.

@@ -8,6 +8,3 @@
 mod chosen_keys;
 mod placeholders;
 mod rules;
-mod schema;
-
-pub(crate) use self::schema::{ForeignKey, KeyColumn, TableKind, UniqueKey};

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use rusqlite::ffi;
 
-use super::schema::TableKind;
 use crate::access::TableUse;
 use crate::authorizer::APPEND_ONLY_TABLE;
 use crate::connection::{Connection, Limits};
+use crate::schema::TableKind;
 use crate::sql::{
     Pragma, Verb, has_keyword, has_replace_clause, inserted_columns, is_one_of, only_statement,
     tokens, unquote,

@@ -15,7 +15,7 @@ const ENDS: &[&str] = &[",", ";", ")", "FROM", "WHERE", "ON", "RETURNING", "ORDE
 const WEAKER_OPERATORS: &[&str] = &["&", "|", "<", ">", "=", "AND", "OR", "IS", "IN", "CASE"];
 
 /// The columns to which `sql` assigns themselves, plus or minus something else.
-pub(super) fn added_columns(sql: &str) -> Vec<Cow<'_, str>> {
+pub(crate) fn added_columns(sql: &str) -> Vec<Cow<'_, str>> {
     let tokens = Vec::from_iter(tokens(sql));
     let mut columns = Vec::new();
     for mut rest in tokens.split(|token| token.eq_ignore_ascii_case("SET")).skip(1) {
@@ -77,7 +77,7 @@ fn outer_positions(tokens: &[&str], wanted: &[&str]) -> impl Iterator<Item = usi
 }
 
 /// Whether both pairs of an old and a new number differ by the same amount. NULL counts as 0.
-pub(super) fn adds_the_same(first: [&Value; 2], second: [&Value; 2]) -> bool {
+pub(crate) fn adds_the_same(first: [&Value; 2], second: [&Value; 2]) -> bool {
     let values = [first[0], first[1], second[0], second[1]];
     if let [Some(a), Some(b), Some(c), Some(d)] = values.map(integer) {
         return b - a == d - c;
@@ -89,7 +89,7 @@ pub(super) fn adds_the_same(first: [&Value; 2], second: [&Value; 2]) -> bool {
 }
 
 /// What was added to `old` to get `new`, if both are numbers. NULL counts as 0 in `old`.
-pub(super) fn amount(old: &Value, new: &Value) -> Option<Value> {
+pub(crate) fn amount(old: &Value, new: &Value) -> Option<Value> {
     match (integer(old), integer(new)) {
         _ if new.is_null() => None,
         (Some(old), Some(new)) => i64::try_from(new - old).ok().map(Value::Integer),

@@ -7,11 +7,11 @@ use quorumlite_base::settings::ConnectionSetting;
 
 use super::fingerprint::{is_same, row_id};
 use super::plan::Plan;
+use super::triggers::ForeignKey;
 use super::{ChangedTable, RowChange};
-use crate::offline::ForeignKey;
 
 /// Marks the `rows` that the watches of `plan` have reported, before they are merged.
-pub(super) fn mark_cascades(plan: &Plan, rows: &mut [RowChange]) {
+pub(crate) fn mark_cascades(plan: &Plan, rows: &mut [RowChange]) {
     if plan.settings.get(ConnectionSetting::ForeignKeys) == Some(false) {
         return;
     }

@@ -9,7 +9,7 @@ const DIGEST_BYTES: usize = size_of::<u128>();
 const MAX_EXACT_FLOAT: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 
 /// A short value with the same fingerprint.
-pub(super) fn digest(value: &Value) -> Value {
+pub(crate) fn digest(value: &Value) -> Value {
     let length = match value {
         Value::Text(text) => text.len(),
         Value::Blob(blob) => blob.len(),
@@ -22,12 +22,12 @@ pub(super) fn digest(value: &Value) -> Value {
 }
 
 /// SQL's `IS` without collations. Either value may be a [`digest`].
-pub(super) fn is_same(first: &Value, second: &Value) -> bool {
+pub(crate) fn is_same(first: &Value, second: &Value) -> bool {
     first == second || fingerprint(first) == fingerprint(second)
 }
 
 /// Stands for the row of `table` that has this `key`.
-pub(super) fn row_id<'a>(table: &str, key: impl Iterator<Item = &'a Value>) -> u128 {
+pub(crate) fn row_id<'a>(table: &str, key: impl Iterator<Item = &'a Value>) -> u128 {
     let mut hash = Xxh3Default::new();
     hash.update(table.to_ascii_lowercase().as_bytes());
     for value in key {

@@ -1,30 +1,23 @@
 //! [`RowChanges`]: the rows that a write has changed on its device. It must do the same on the
 //! cluster, or it is rejected (`docs/concepts/conflicts.md`).
 //!
-//! Both sides run each statement under the temporary [`triggers`] of a [`plan`], which [`watch`] its
-//! rows. The device makes a [`recording`] of them, and the leader [`compare`]s its own with that.
-//! SQLite's update hook has no values and misses rows, and its pre-update hook would need libclang
-//! wherever this crate is built.
+//! These are the values, and the temporary [`triggers`] that report them. `audit` runs statements
+//! under those. SQLite's update hook has no values and misses rows, and its pre-update hook would
+//! need libclang wherever this crate is built.
 
-mod additions;
-mod audit;
-mod cascades;
-mod compare;
-mod find;
-mod fingerprint;
-mod plan;
+pub(crate) mod additions;
+pub(crate) mod cascades;
+pub(crate) mod collector;
+pub(crate) mod fingerprint;
+pub(crate) mod plan;
 mod reapply;
-mod recording;
-mod replacing;
-mod triggers;
-mod watch;
+pub(crate) mod recording;
+pub(crate) mod triggers;
 
 use quorumlite_base::value::Value;
 
-pub(crate) use self::audit::{Audit, Auditor};
 pub use self::reapply::Reapplied;
 pub use self::recording::{Footprint, Recording};
-pub(crate) use self::watch::Watching;
 
 /// The most rows that one write may change.
 pub const MAX_CHANGED_ROWS: usize = 500_000;
@@ -109,7 +102,7 @@ impl RowChanges {
         names + versions.flatten().map(Value::size).sum::<usize>()
     }
 
-    fn of_statement(&self, position: usize) -> &[RowChange] {
+    pub(crate) fn of_statement(&self, position: usize) -> &[RowChange] {
         let start = self.rows.partition_point(|row| row.statement < position);
         let end = self.rows.partition_point(|row| row.statement <= position);
         &self.rows[start..end]
@@ -118,18 +111,18 @@ impl RowChanges {
 
 impl ChangedTable {
     /// The key among the `values` of a row.
-    fn key<'a>(&self, values: &'a [Value]) -> impl Iterator<Item = &'a Value> {
+    pub(crate) fn key<'a>(&self, values: &'a [Value]) -> impl Iterator<Item = &'a Value> {
         values.iter().zip(&self.columns).filter(|(_, column)| column.is_key).map(|(value, _)| value)
     }
 
-    fn position(&self, column: &str) -> Option<usize> {
+    pub(crate) fn position(&self, column: &str) -> Option<usize> {
         self.columns.iter().position(|known| known.name.eq_ignore_ascii_case(column))
     }
 }
 
 impl RowChange {
     /// The values by whose key the row is known: the old ones, unless it was inserted.
-    fn first_values(&self) -> &[Value] {
+    pub(crate) fn first_values(&self) -> &[Value] {
         self.old.as_ref().or(self.new.as_ref()).map_or(&[], Vec::as_slice)
     }
 }

@@ -4,12 +4,11 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::value::Value;
 
 use super::additions::amount;
+use super::collector::{MAX_VALUE_BYTES, Seen};
 use super::fingerprint::{is_same, row_id};
 use super::plan::Plan;
 use super::triggers::Watch;
-use super::watch::{MAX_VALUE_BYTES, Seen};
 use super::{ChangedTable, Column, MAX_CHANGED_ROWS, RowChange, RowChanges};
-use crate::connection::Outcome;
 
 #[derive(Default)]
 pub struct Recording {
@@ -37,21 +36,20 @@ pub struct Footprint {
 
 impl Recording {
     /// Adds what the statement at `position` has done.
-    pub(super) fn add(
+    pub(crate) fn add(
         &mut self,
         position: usize,
         plan: &Plan,
         seen: Seen,
-        outcome: &Outcome,
+        rows_affected: u64,
     ) -> Result<()> {
         self.bytes += seen.bytes;
         let count = self.changes.rows.len() + seen.rows.len();
         if count > MAX_CHANGED_ROWS || self.bytes > MAX_VALUE_BYTES {
             return Err(too_large());
         }
-        let has_rows_of_triggers = plan.sees_triggers
-            && outcome.rows_affected > 0
-            && seen.rows.len() as u64 > outcome.rows_affected;
+        let has_rows_of_triggers =
+            plan.sees_triggers && rows_affected > 0 && seen.rows.len() as u64 > rows_affected;
         if plan.changes_virtual_table || has_rows_of_triggers {
             self.opaque_statements.push(position);
         }
@@ -110,7 +108,7 @@ fn only_adds(table: &ChangedTable, row: &RowChange) -> bool {
         && table.columns.iter().zip(old.iter().zip(new)).all(is_exempt)
 }
 
-pub(super) fn too_large() -> Error {
+pub(crate) fn too_large() -> Error {
     let message = format!(
         "an offline write may change {MAX_CHANGED_ROWS} rows with {} MiB of old and new values. \
          Nothing was stored: split it into several, or run it on a server",

@@ -3,46 +3,97 @@
 //! Without `recursive_triggers`, REPLACE fires no delete trigger. A BEFORE trigger then looks up the
 //! rows that are in the way.
 
+use std::collections::BTreeSet;
+
+use rusqlite::ffi;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ChangedTable;
-use super::plan::Operations;
-use crate::offline::{ForeignKey, KeyColumn, UniqueKey};
+use crate::access::TableUse;
 use crate::sql::quote;
 
 /// The name of the function that they call, and the beginning of their own. Its arguments are the ID
 /// of a watch, an event, and values.
-pub(super) const NAME: &str = "quorumlite_watch";
+pub(crate) const NAME: &str = "quorumlite_watch";
 /// A function takes at most 1,000 arguments, so a wide row needs several calls.
 const VALUES_PER_CALL: usize = 900;
 
 // The events.
-pub(super) const INSERTED: i64 = 0;
-pub(super) const UPDATED: i64 = 1;
-pub(super) const DELETED: i64 = 2;
+pub(crate) const INSERTED: i64 = 0;
+pub(crate) const UPDATED: i64 = 1;
+pub(crate) const DELETED: i64 = 2;
 /// Its values are the name of a parent table, and what identifies one of its rows.
-pub(super) const REFERRED: i64 = 3;
+pub(crate) const REFERRED: i64 = 3;
 /// A row is about to be inserted or updated. It has no values.
-pub(super) const BEGUN: i64 = 4;
+pub(crate) const BEGUN: i64 = 4;
 /// That row has a unique key in common with this one.
-pub(super) const DISPLACED: i64 = 5;
+pub(crate) const DISPLACED: i64 = 5;
 
-pub(super) struct Watch {
-    pub(super) table: ChangedTable,
+pub(crate) struct Watch {
+    pub(crate) table: ChangedTable,
     /// It also inserts the row that it would update, if that is missing.
-    pub(super) inserts: bool,
+    pub(crate) inserts: bool,
     /// The table's foreign keys, if its rows are being recorded.
-    pub(super) references: Vec<Reference>,
+    pub(crate) references: Vec<Reference>,
     /// A hash of its triggers.
-    pub(super) id: i64,
+    pub(crate) id: i64,
     /// Their CREATE statements.
-    pub(super) triggers: Vec<String>,
+    pub(crate) triggers: Vec<String>,
 }
 
-pub(super) struct Reference {
-    pub(super) foreign_key: ForeignKey,
+pub(crate) struct Reference {
+    pub(crate) foreign_key: ForeignKey,
     /// The parent's primary key, or else all of its columns.
-    pub(super) identity: Vec<String>,
+    pub(crate) identity: Vec<String>,
+}
+
+pub(crate) type UniqueKey = Vec<KeyColumn>;
+
+pub(crate) struct KeyColumn {
+    pub(crate) name: String,
+    pub(crate) collation: String,
+    /// The expression that REPLACE puts in the place of a NULL.
+    pub(crate) default: Option<String>,
+}
+
+pub(crate) struct ForeignKey {
+    pub(crate) parent: String,
+    /// Each of the child's columns, with the parent's.
+    pub(crate) columns: Vec<(String, String)>,
+    /// Its actions, such as `CASCADE` or `NO ACTION`.
+    pub(crate) on_update: String,
+    pub(crate) on_delete: String,
+}
+
+/// The ways in which a statement may change one table.
+#[derive(Default)]
+pub(crate) struct Operations {
+    pub(crate) inserts: bool,
+    pub(crate) deletes: bool,
+    pub(crate) replaces: bool,
+    pub(crate) assigned: BTreeSet<String>,
+}
+
+impl Operations {
+    pub(crate) fn removes_rows(&self) -> bool {
+        self.deletes || self.replaces
+    }
+
+    pub(crate) fn add(&mut self, used: &TableUse) {
+        match used.code {
+            ffi::SQLITE_INSERT => self.inserts = true,
+            ffi::SQLITE_DELETE => self.deletes = true,
+            _ => _ = self.assigned.insert(used.column.clone()),
+        }
+    }
+
+    pub(crate) fn has(&self, used: &TableUse) -> bool {
+        match used.code {
+            ffi::SQLITE_INSERT => self.inserts,
+            ffi::SQLITE_DELETE => self.deletes,
+            _ => self.assigned.contains(&used.column),
+        }
+    }
 }
 
 /// A statement of a trigger, which reports an event for each row of its source.
@@ -57,17 +108,17 @@ struct Report {
 
 impl Watch {
     /// For a virtual table, which can have no trigger. Its rows have no columns.
-    pub(super) fn counting(name: String) -> Watch {
+    pub(crate) fn counting(name: String) -> Watch {
         let table = ChangedTable { name, ..ChangedTable::default() };
         Watch { table, inserts: false, references: Vec::new(), id: 0, triggers: Vec::new() }
     }
 
-    pub(super) fn is_counting(&self) -> bool {
+    pub(crate) fn is_counting(&self) -> bool {
         self.triggers.is_empty()
     }
 
     /// `replaced_by` has the keys by which it must find the rows that REPLACE deletes.
-    pub(super) fn new(
+    pub(crate) fn new(
         table: ChangedTable,
         operations: &Operations,
         references: Vec<Reference>,

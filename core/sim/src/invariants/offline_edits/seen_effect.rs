@@ -49,12 +49,15 @@ pub fn check_repeat(rejected: &Edit, again: &Effect) {
     let kind = rejected.footprint.kind;
     for row in first.rows().union(&again.rows()) {
         // Whole rows go, with the children that they have by now.
-        let may_remove = matches!(kind, Kind::Replace | Kind::Delete)
-            && rejected.footprint.rows.iter().any(|own| own == row);
+        let may_remove =
+            kind == Kind::Delete && rejected.footprint.rows.iter().any(|own| own == row);
+        // A replaced row is updated instead, so nothing cascades.
+        let is_kept = kind == Kind::Replace && *row != rejected.footprint.rows[0];
         for column in Column::ALL {
             let (seen, wanted) = first.values(row, column);
             let (old, new) = again.values(row, column);
             let is_right = match column {
+                _ if is_kept => new == old,
                 Column::Hours if kind == Kind::Addition => {
                     first.added_hours(row) == again.added_hours(row)
                 }

@@ -7,11 +7,11 @@ use quorumlite_base::value::Value;
 use rusqlite::types::{Null, ToSql};
 use rusqlite::{OptionalExtension, params_from_iter};
 
-use super::fingerprint::row_id;
-use super::watch::value_of;
-use super::{ChangedTable, Column, RowChange, RowChanges};
 use crate::connection::{Connection, Limits};
 use crate::error::convert;
+use crate::row_changes::collector::value_of;
+use crate::row_changes::fingerprint::row_id;
+use crate::row_changes::{ChangedTable, Column, RowChange, RowChanges};
 use crate::sql::quote;
 
 const COLUMNS: &str = "SELECT name FROM pragma_table_xinfo(?, 'main')";

@@ -1,23 +1,29 @@
 //! [`Auditor`]: runs the statements of a device's write, and records or compares their rows.
 
+mod compare;
+mod find;
+mod planning;
+mod replacing;
+mod watch;
+
 use std::collections::BTreeMap;
 
 use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
-use super::cascades::mark_cascades;
-use super::compare::{Mismatch, conflict};
-use super::fingerprint::row_id;
-use super::plan::{Plan, Purpose};
-use super::recording::{Recording, too_large};
-use super::replacing::explain_recursion;
-use super::{MAX_CHANGED_ROWS, RowChange, RowChanges};
+use self::compare::{Mismatch, conflict};
+use self::replacing::explain_recursion;
 use crate::access::Control;
-use crate::batch::Request;
 use crate::connection::{Connection, Limits, Outcome};
 use crate::error::locate;
+use crate::row_changes::cascades::mark_cascades;
+use crate::row_changes::fingerprint::row_id;
+use crate::row_changes::plan::{Plan, Purpose};
+use crate::row_changes::recording::{Recording, too_large};
+use crate::row_changes::{MAX_CHANGED_ROWS, RowChange, RowChanges};
 use crate::sql::{Pragma, begins_with, is_definition};
+use crate::step::Step;
 
 /// What becomes of the rows that a write changes.
 pub(crate) enum Audit<'a> {
@@ -28,7 +34,9 @@ pub(crate) enum Audit<'a> {
 }
 
 pub(crate) struct Auditor<'a> {
-    request: &'a Request<'a>,
+    statements: &'a [Statement],
+    /// For a transaction, one for each statement.
+    steps: &'a [Step],
     audit: Audit<'a>,
     /// For each statement, whether the transaction later rolls back to before it.
     is_undone: Vec<bool>,
@@ -37,10 +45,11 @@ pub(crate) struct Auditor<'a> {
 impl<'a> Auditor<'a> {
     pub(crate) fn new(
         connection: &mut Connection,
-        request: &'a Request<'a>,
+        statements: &'a [Statement],
+        steps: &'a [Step],
         audit: Audit<'a>,
     ) -> Auditor<'a> {
-        Auditor { request, audit, is_undone: undone(connection, request.statements) }
+        Auditor { statements, steps, audit, is_undone: undone(connection, statements) }
     }
 
     /// Runs the statement at `position` through `execute`.
@@ -54,7 +63,7 @@ impl<'a> Auditor<'a> {
         limits: &Limits,
         execute: impl FnOnce(&mut Connection) -> Result<Outcome>,
     ) -> Result<Outcome> {
-        let statements = self.request.statements;
+        let statements = self.statements;
         let statement = &statements[position];
         if let Audit::Record(recording) = &mut self.audit
             && changes_more_than_rows(&statement.sql)
@@ -86,7 +95,7 @@ impl<'a> Auditor<'a> {
             let is_new = purpose == Purpose::Record;
             return Err(located(if is_new { too_large() } else { conflict(Mismatch::TooMany) }));
         }
-        let has_failed = self.request.steps.get(position).is_some_and(|it| it.seen.error.is_some());
+        let has_failed = self.steps.get(position).is_some_and(|it| it.seen.error.is_some());
         let outcome = match result {
             // A transaction reports every difference as a conflict, but later writes need to know
             // if the schema is the cause.
@@ -111,7 +120,7 @@ impl<'a> Auditor<'a> {
         }
         match &mut self.audit {
             Audit::None => Ok(()),
-            Audit::Record(recording) => recording.add(position, &plan, seen, &outcome),
+            Audit::Record(recording) => recording.add(position, &plan, seen, outcome.rows_affected),
             Audit::Compare(changes) => connection.compare(changes, position, &plan, &seen, limits),
         }
         .map_err(located)?;

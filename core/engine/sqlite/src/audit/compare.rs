@@ -9,12 +9,12 @@ use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::value::Value;
 
-use super::additions::adds_the_same;
-use super::fingerprint::{is_same, row_id};
-use super::plan::Plan;
-use super::watch::Seen;
-use super::{ChangedTable, Column, RowChange, RowChanges};
 use crate::connection::{Connection, Limits};
+use crate::row_changes::additions::adds_the_same;
+use crate::row_changes::collector::Seen;
+use crate::row_changes::fingerprint::{is_same, row_id};
+use crate::row_changes::plan::Plan;
+use crate::row_changes::{ChangedTable, Column, RowChange, RowChanges};
 
 const UNIQUE_INDEXES: &str = "SELECT name FROM pragma_index_list(?, 'main') WHERE \"unique\"";
 

@@ -1,57 +1,47 @@
-//! [`Watching`]: installs the temporary triggers of a statement, and collects the rows that they report.
-//!
-//! Creating them makes SQLite compile all statements again, so they stay for as long as writes from
-//! outboxes follow each other. They must be gone before the schema changes, or anybody else uses
-//! the connection. Those of another statement fire in vain.
+//! [`Collector`]: the function that receives the rows from the triggers of watches, and what a
+//! connection keeps of those.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use quorumlite_base::error::Result;
-use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
 use quorumlite_base::value::Value;
-use rusqlite::functions::{Context, FunctionFlags};
+use rusqlite::functions::Context;
 use rusqlite::types::ValueRef;
 
 use super::fingerprint::{digest, row_id};
-use super::plan::{Plan, Purpose};
-use super::triggers::{BEGUN, DELETED, DISPLACED, INSERTED, NAME, REFERRED, UPDATED, Watch};
-use super::{Column, MAX_CHANGED_ROWS, RowChange};
+use super::plan::Plan;
+use super::triggers::{BEGUN, DELETED, DISPLACED, INSERTED, NAME, REFERRED, UPDATED};
+use super::{MAX_CHANGED_ROWS, RowChange};
 use crate::authorizer::Action;
-use crate::connection::{Connection, Limits};
-use crate::error::convert;
 
-const TRIGGERS: &str = "SELECT name FROM temp.sqlite_schema WHERE name GLOB 'quorumlite_watch*'";
-/// Beyond this many different statements, the triggers of the earlier ones are dropped.
-const MAX_PLANS: usize = 64;
 /// The limit on the values of one write's rows in memory, in bytes.
-pub(super) const MAX_VALUE_BYTES: usize = 256 << 20;
+pub(crate) const MAX_VALUE_BYTES: usize = 256 << 20;
 
 /// The part of a connection that runs the statements of devices.
 #[derive(Default)]
 pub(crate) struct Watching {
     /// By SQL. They hold only while the schema cannot change.
-    plans: BTreeMap<String, Rc<Plan>>,
+    pub(crate) plans: BTreeMap<String, Rc<Plan>>,
     /// Present once the function exists, which shares it.
-    collector: Option<Arc<Mutex<Collector>>>,
-    may_have_triggers: bool,
+    pub(crate) collector: Option<Arc<Mutex<Collector>>>,
+    pub(crate) may_have_triggers: bool,
 }
 
 /// What the watches of one statement have seen.
 #[derive(Default)]
-pub(super) struct Seen {
+pub(crate) struct Seen {
     /// In their order. [`RowChange::table`] is the position of the watch.
-    pub(super) rows: Vec<RowChange>,
+    pub(crate) rows: Vec<RowChange>,
     /// The IDs of the rows to which the new values refer.
-    pub(super) referred: Vec<u128>,
+    pub(crate) referred: Vec<u128>,
     /// The memory of the values.
-    pub(super) bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 #[derive(Default)]
-struct Collector {
+pub(crate) struct Collector {
     /// The ID of each watch of the running statement, and for each column whether a digest will do.
     watches: Vec<(i64, Vec<bool>)>,
     /// The values of an event that needs more calls.
@@ -59,7 +49,7 @@ struct Collector {
     /// By watch, the rows in the way of each insert or update that has begun. A foreign key action
     /// may begin another within it. One that is skipped stays below the later ones.
     displaced: BTreeMap<usize, Vec<Vec<Vec<Value>>>>,
-    seen: Seen,
+    pub(crate) seen: Seen,
 }
 
 impl Action<'_> {
@@ -81,96 +71,20 @@ impl Watching {
     }
 }
 
-impl Connection {
-    pub(super) fn cached_plan(
-        &mut self,
-        statement: &Statement,
-        purpose: Purpose,
-        limits: &Limits,
-    ) -> Result<Rc<Plan>> {
-        let fits =
-            |plan: &&Rc<Plan>| (plan.purpose, plan.own_settings) == (purpose, statement.settings);
-        if let Some(plan) = self.watching.plans.get(&statement.sql).filter(fits) {
-            return Ok(plan.clone());
-        }
-        if self.watching.plans.len() >= MAX_PLANS {
-            self.drop_watches()?;
-        }
-        let plan = Rc::new(self.plan(statement, purpose, limits)?);
-        self.watching.plans.insert(statement.sql.clone(), plan.clone());
-        Ok(plan)
-    }
-
-    /// Runs `work`, which executes the statement of `plan`. That fails once it has seen too much.
-    pub(super) fn watch<T>(
-        &mut self,
-        plan: &Plan,
-        work: impl FnOnce(&mut Connection) -> T,
-    ) -> Result<(T, Seen)> {
-        if plan.watches.is_empty() {
-            return Ok((work(self), Seen::default()));
-        }
-        let collector = self.collector()?;
-        self.watching.may_have_triggers = true;
-        for sql in plan.watches.iter().flat_map(|watch| &watch.triggers) {
-            self.run(sql, &Limits::none())?;
-        }
-        let is_digested = |column: &Column| plan.purpose == Purpose::Compare && !column.is_key;
-        let describe = |it: &Watch| (it.id, it.table.columns.iter().map(is_digested).collect());
-        let watches = plan.watches.iter().map(describe).collect();
-        *collector.lock() = Collector { watches, ..Collector::default() };
-        let result = work(self);
-        let seen = std::mem::take(&mut *collector.lock()).seen;
-        Ok((result, seen))
-    }
-
-    /// As [`Connection::drop_watches`], but at no cost if there are none. It must not be called within
-    /// a savepoint, whose rollback would bring them back.
-    pub(crate) fn end_watches(&mut self) -> Result<()> {
-        self.watching.forget_plans();
-        if self.watching.may_have_triggers {
-            self.drop_watches()?;
-            self.watching.may_have_triggers = false;
-        }
-        Ok(())
-    }
-
-    /// Drops the temporary triggers with which writes from outboxes have run.
-    pub fn drop_watches(&mut self) -> Result<()> {
-        self.watching.forget_plans();
-        if self.watching.collector.is_none() {
-            return Ok(());
-        }
-        for name in self.find_texts(TRIGGERS, [])? {
-            self.run(&format!("DROP TRIGGER temp.{name}"), &Limits::none())?;
-        }
-        Ok(())
-    }
-
-    fn collector(&mut self) -> Result<Arc<Mutex<Collector>>> {
-        if let Some(collector) = &self.watching.collector {
-            return Ok(collector.clone());
-        }
-        let collector = Arc::<Mutex<Collector>>::default();
-        let shared = collector.clone();
-        // A temporary trigger may call such a function, but not one of the application's.
-        let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
-        self.sqlite
-            .create_scalar_function(NAME, -1, flags, move |call| shared.lock().add(call))
-            .map_err(convert)?;
-        Ok(self.watching.collector.insert(collector).clone())
-    }
-}
-
 impl Seen {
-    pub(super) fn is_too_much(&self) -> bool {
+    pub(crate) fn is_too_much(&self) -> bool {
         self.rows.len() > MAX_CHANGED_ROWS || self.bytes > MAX_VALUE_BYTES
     }
 }
 
 impl Collector {
+    /// See the field `watches`.
+    pub(crate) fn new(watches: Vec<(i64, Vec<bool>)>) -> Collector {
+        Collector { watches, ..Collector::default() }
+    }
+
     /// Returns whether the call comes from a watch of the running statement.
-    fn add(&mut self, call: &Context<'_>) -> rusqlite::Result<bool> {
+    pub(crate) fn add(&mut self, call: &Context<'_>) -> rusqlite::Result<bool> {
         if call.len() < 2 {
             return Ok(false);
         }
@@ -233,7 +147,7 @@ impl Collector {
 }
 
 /// Text that is not UTF-8 becomes a BLOB, so that no byte is lost.
-pub(super) fn value_of(value: ValueRef<'_>) -> Value {
+pub(crate) fn value_of(value: ValueRef<'_>) -> Value {
     match value {
         ValueRef::Null => Value::Null,
         ValueRef::Integer(integer) => Value::Integer(integer),

@@ -7,6 +7,7 @@ use crate::authorizer::APPEND_ONLY_TABLE;
 use crate::connection::{Connection, Limits};
 use crate::error::convert;
 use crate::row_changes::Column;
+use crate::row_changes::triggers::{ForeignKey, KeyColumn, UniqueKey};
 use crate::sql::tokens;
 
 /// Any other primary key has an index.
@@ -29,15 +30,6 @@ const UNIQUE_KEYS: &str = "SELECT l.seq, iif(l.partial, NULL, i.name), i.coll, \
     FROM pragma_index_list(?1, 'main') l, pragma_index_xinfo(l.name, 'main') i \
     WHERE l.\"unique\" AND i.key ORDER BY l.seq";
 
-pub(crate) type UniqueKey = Vec<KeyColumn>;
-
-pub(crate) struct KeyColumn {
-    pub(crate) name: String,
-    pub(crate) collation: String,
-    /// The expression that REPLACE puts in the place of a NULL.
-    pub(crate) default: Option<String>,
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TableKind {
     Rowid,
@@ -45,15 +37,6 @@ pub(crate) enum TableKind {
     Virtual,
     /// A view, a shadow table, or nothing.
     Other,
-}
-
-pub(crate) struct ForeignKey {
-    pub(crate) parent: String,
-    /// Each of the child's columns, with the parent's.
-    pub(crate) columns: Vec<(String, String)>,
-    /// Its actions, such as `CASCADE` or `NO ACTION`.
-    pub(crate) on_update: String,
-    pub(crate) on_delete: String,
 }
 
 impl Connection {
@@ -90,7 +73,7 @@ impl Connection {
     }
 
     /// The INTEGER PRIMARY KEY of `table`, if it is an ordinary table that has one.
-    pub(super) fn integer_key(&mut self, table: &str) -> Result<Option<String>> {
+    pub(crate) fn integer_key(&mut self, table: &str) -> Result<Option<String>> {
         Ok(self.find_texts(INTEGER_KEY, [table])?.pop())
     }
 
