@@ -97,8 +97,8 @@ final class CancelTests: NodeTestCase {
         let dir = try directory() + "/n"
         let addresses = try freeAddresses(2)
         let config = Config(
-            directory: dir, listen: addresses[0], join: [addresses[1]], secret: "a secret for tests",
-            timeout: 600)
+            directory: dir, listen: addresses[0], join: [addresses[1]],
+            secret: "a secret for tests", timeout: 600)
         for _ in 0..<3 {
             let opening = Task { try await Quorumlite.open(config) }
             try await eventually("it has begun") {
