@@ -92,7 +92,7 @@ impl Connection {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<Option<T>> {
-        self.query(sql, params)?.first_row()
+        self.query_first(Statement::new(sql, params))?.first_row()
     }
 
     /// See [`Database::query_value`].
@@ -101,7 +101,11 @@ impl Connection {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<Option<T>> {
-        self.query(sql, params)?.first_value()
+        self.query_first(Statement::new(sql, params))?.first_value()
+    }
+
+    fn query_first(&self, statement: Statement) -> Result<Rows> {
+        self.wait(self.handle.query(statement.for_first_row(), ReadOptions::default()))
     }
 
     /// See [`Database::query_stream`]. Each item is a batch of rows, and an error is the last.

@@ -40,7 +40,7 @@ impl SqlHandle {
     pub async fn query(&self, statement: Statement, options: ReadOptions) -> Result<Rows> {
         match self {
             SqlHandle::Database(database) => database.query_with(statement, options).await,
-            SqlHandle::Transaction(tx) => tx.query(statement.sql, statement.params).await,
+            SqlHandle::Transaction(tx) => tx.run_query(statement).await,
             SqlHandle::Session(session) => {
                 Ok(boxed(session.execute(statement.sql, statement.params)).await?.take_rows())
             }

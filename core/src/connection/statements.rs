@@ -116,6 +116,10 @@ impl State {
                 statement.settings = connection.settings();
                 record.run(connection, statement, &access, limits, sink)
             }
+            // A recorded query runs to its end, because the leader compares its whole result.
+            None if statement.needs_only_first_row => connection
+                .execute_to_first_row(&statement.sql, &statement.params, limits)
+                .map(|result| TransactionResult::new(result, true)),
             None => connection
                 .execute_into(&statement.sql, &statement.params, limits, sink)
                 .map(|result| TransactionResult::new(result, true)),

@@ -96,6 +96,9 @@ pub struct Statement {
     /// The settings of the session that runs it. Only sessions and scripts set this.
     #[doc(hidden)]
     pub settings: ConnectionSettings,
+    /// See [`Statement::for_first_row`].
+    #[doc(hidden)]
+    pub needs_only_first_row: bool,
 }
 
 impl Statement {
@@ -105,7 +108,15 @@ impl Statement {
             sql: sql.into(),
             params: params.into(),
             settings: ConnectionSettings::default(),
+            needs_only_first_row: false,
         }
+    }
+
+    /// The same query, for a caller that ignores all rows but the first. It may then stop there.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_first_row(self) -> Self {
+        Statement { needs_only_first_row: true, ..self }
     }
 
     /// The same statement, which takes its unset settings from `settings`.

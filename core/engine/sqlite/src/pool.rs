@@ -415,7 +415,11 @@ impl Pool {
     ) -> Result<Rows> {
         let begun = env::now();
         connection.configure(settings)?;
-        let result = connection.execute(&statement.sql, &statement.params, limits);
+        let result = if statement.needs_only_first_row {
+            connection.execute_to_first_row(&statement.sql, &statement.params, limits)
+        } else {
+            connection.execute(&statement.sql, &statement.params, limits)
+        };
         let (slot, hash) = self.slot(&statement.sql);
         let value = if result.is_ok() && env::since(begun) <= QUICK { hash } else { 0 };
         // A needless store would invalidate the cache line on other cores.

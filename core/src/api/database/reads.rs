@@ -66,8 +66,7 @@ impl Database {
     }
 
     /// Runs a query, and returns its first row as [`Row::deserialize`](crate::Row::deserialize)
-    /// converts it, or `None` if there is no row. The query runs to its end, so give it a LIMIT if
-    /// many rows can match.
+    /// converts it, or `None` if there is no row. The query stops at that row.
     ///
     /// ```
     /// # use quorumlite::*;
@@ -90,7 +89,8 @@ impl Database {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<Option<T>> {
-        self.query(sql, params).await?.first_row()
+        let statement = Statement::new(sql, params).for_first_row();
+        self.query_with(statement, ReadOptions::default()).await?.first_row()
     }
 
     /// Like [`Database::query_one`], but returns the first column of that row. It is `None` also if
@@ -111,7 +111,8 @@ impl Database {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<Option<T>> {
-        self.query(sql, params).await?.first_value()
+        let statement = Statement::new(sql, params).for_first_row();
+        self.query_with(statement, ReadOptions::default()).await?.first_value()
     }
 
     /// Streams a result of any size in batches, all from one snapshot.

@@ -97,7 +97,10 @@ impl Transaction {
     /// As [`Database::query`](crate::Database::query). `Conflict`, `Busy` or `Timeout` if the snapshot was
     /// released or the call timed out.
     pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
-        let statement = Statement::new(sql, params);
+        self.run_query(Statement::new(sql, params)).await
+    }
+
+    pub(crate) async fn run_query(&self, statement: Statement) -> Result<Rows> {
         let trace = self.connection.node().trace(&statement.sql);
         let query = async {
             let statement = only_read(statement)?;
@@ -110,7 +113,8 @@ impl Transaction {
         trace.finish(query.await)
     }
 
-    /// Like [`Database::query_one`](crate::Database::query_one), within this transaction.
+    /// Like [`Database::query_one`](crate::Database::query_one), within this transaction. In an
+    /// optimistic one, the query runs to its end, because the commit checks its whole result.
     ///
     /// # Errors
     /// As [`Transaction::query`] and [`Row::deserialize`](crate::Row::deserialize).
@@ -119,7 +123,7 @@ impl Transaction {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<Option<T>> {
-        self.query(sql, params).await?.first_row()
+        self.run_query(Statement::new(sql, params).for_first_row()).await?.first_row()
     }
 
     /// Like [`Database::query_value`](crate::Database::query_value), within this transaction.
@@ -131,7 +135,7 @@ impl Transaction {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<Option<T>> {
-        self.query(sql, params).await?.first_value()
+        self.run_query(Statement::new(sql, params).for_first_row()).await?.first_value()
     }
 
     /// Streams a result of any size. Streams and other statements can be interleaved.

@@ -36,7 +36,7 @@ fn statement(random: &mut Random) -> proto::Statement {
     };
     let sql = "SELECT 1".repeat(random.below(20));
     let settings = ConnectionSettings::from_bits(random.below(1 << 12) as u32);
-    codec::statement_to_proto(&Statement { sql, params, settings })
+    codec::statement_to_proto(&Statement { settings, ..Statement::new(sql, params) })
 }
 
 fn step(random: &mut Random) -> proto::Step {

@@ -52,11 +52,8 @@ fn checked_statement(statement: proto::Statement) -> Statement {
     } else {
         Params::Positional(values.collect())
     };
-    Statement {
-        sql: statement.sql,
-        params,
-        settings: ConnectionSettings::from_bits(statement.settings),
-    }
+    let settings = ConnectionSettings::from_bits(statement.settings);
+    Statement { settings, ..Statement::new(statement.sql, params) }
 }
 
 pub fn results_to_proto(results: &[ExecuteResult]) -> proto::ExecuteResponse {

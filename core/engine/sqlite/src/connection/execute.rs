@@ -36,6 +36,8 @@ pub struct Cursor(u64);
 enum Extent {
     /// All of it, which fails beyond [`Limits::max_bytes`].
     All,
+    /// The same for a statement that may have an effect. A query ends after one row.
+    FirstRow,
     Batch,
 }
 
@@ -63,6 +65,18 @@ impl Connection {
         sql: &str,
         params: &Params,
         limits: &Limits,
+        sink: Option<&mut dyn FnMut(Rows) -> Result<()>>,
+    ) -> Result<Outcome> {
+        let extent = if sink.is_some() { Extent::Batch } else { Extent::All };
+        self.execute_to(extent, sql, params, limits, sink)
+    }
+
+    fn execute_to(
+        &mut self,
+        extent: Extent,
+        sql: &str,
+        params: &Params,
+        limits: &Limits,
         mut sink: Option<&mut dyn FnMut(Rows) -> Result<()>>,
     ) -> Result<Outcome> {
         self.rebuilds.check(&self.sqlite, sql).inspect_err(|_| _ = self.roll_back())?;
@@ -72,7 +86,6 @@ impl Connection {
                 bind(prepared, params)?;
                 let old_total = this.sqlite.total_changes();
                 this.hooks.old_rowid.set(Some(this.sqlite.last_insert_rowid()));
-                let extent = if sink.is_some() { Extent::Batch } else { Extent::All };
                 let mut part = read_rows(prepared, limits, extent)?;
                 while !part.is_last
                     && let Some(sink) = &mut sink
@@ -95,6 +108,16 @@ impl Connection {
             self.rebuilds.note_cascade(table).inspect_err(|_| _ = self.roll_back())?;
         }
         Ok(outcome)
+    }
+
+    /// As [`Connection::execute`], but a statement that only reads stops at its first row.
+    pub fn execute_to_first_row(
+        &mut self,
+        sql: &str,
+        params: &Params,
+        limits: &Limits,
+    ) -> Result<Outcome> {
+        self.execute_to(Extent::FirstRow, sql, params, limits, None)
     }
 
     /// Compiles `statement` and binds its parameters, without running it.
@@ -150,7 +173,12 @@ fn read_rows(prepared: &mut Prepared, limits: &Limits, extent: Extent) -> Result
         bytes += row.iter().map(Value::size).sum::<usize>();
         values.push(row);
         match extent {
-            Extent::All if bytes > limits.max_bytes => return Err(too_large(limits.max_bytes)),
+            Extent::All | Extent::FirstRow if bytes > limits.max_bytes => {
+                return Err(too_large(limits.max_bytes));
+            }
+            Extent::FirstRow if prepared.verb == Verb::Read && prepared.access.is_read_only => {
+                break;
+            }
             Extent::Batch if values.len() >= BATCH_ROWS || bytes >= BATCH_BYTES => {
                 return Ok(Part { rows: prepared.rows(values), bytes, is_last: false });
             }

@@ -61,9 +61,8 @@ impl Reapplied {
                     (_, None) => delete(table, row.first_values()),
                 };
                 all.statements.push(Statement {
-                    sql,
-                    params: Params::Positional(values),
                     settings,
+                    ..Statement::new(sql, Params::Positional(values))
                 });
             }
         }
