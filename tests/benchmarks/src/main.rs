@@ -3,7 +3,6 @@
 //! Every database runs in a process of its own ([`child`]); the nodes of a cluster talk over
 //! loopback. `--help` lists the options.
 
-mod calls;
 mod changes;
 mod child;
 mod dqlite;
@@ -59,7 +58,6 @@ quorumlite-benchmarks [options]
                    must be on a disk)
   --json FILE      where the results go (results.json)
   rqlite and dqlite take part where RQLITED and DQLITE_DEMO name their programs.
-quorumlite-benchmarks calls --help
 quorumlite-benchmarks growth --help
 quorumlite-benchmarks changes --help";
 
@@ -94,11 +92,6 @@ fn main() -> ExitCode {
             Ok(())
         }
         Some("changes") => changes::run(words.skip(1)),
-        Some("calls") if std::env::args().any(|word| word == "--help") => {
-            println!("{}", calls::HELP);
-            Ok(())
-        }
-        Some("calls") => calls::run(words.skip(1)),
         Some("subject") => subject(words.skip(1)),
         _ => compare(words),
     };
