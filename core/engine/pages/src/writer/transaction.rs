@@ -1,5 +1,6 @@
 //! [`Transaction`]: changes that become visible together, as one commit in the WAL.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::io;
 
@@ -21,13 +22,35 @@ pub struct Transaction<'a> {
     state: WalState,
     /// The lowest page count so far. Later pages have lost their old content.
     kept_pages: u32,
-    dirty: BTreeMap<u32, Vec<u8>>,
+    dirty: BTreeMap<u32, DirtyPage>,
     /// The pages that this transaction has written to the WAL.
     written: BTreeMap<u32, WrittenPage>,
     /// The page number of each of its frames.
     frames: Vec<u32>,
     /// Some of those frames are missing from the file.
     has_failed_write: bool,
+}
+
+#[derive(Default)]
+struct DirtyPage {
+    content: Vec<u8>,
+    /// A commit needs it twice. Any change to `content` clears it.
+    checksum: OnceCell<u64>,
+}
+
+impl DirtyPage {
+    fn new(content: Vec<u8>) -> DirtyPage {
+        DirtyPage { content, checksum: OnceCell::new() }
+    }
+
+    fn checksum(&self, number: u32) -> u64 {
+        *self.checksum.get_or_init(|| page_checksum(number, &self.content))
+    }
+
+    fn change(&mut self) -> &mut [u8] {
+        self.checksum.take();
+        &mut self.content
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -108,7 +131,7 @@ impl Transaction<'_> {
         }
         if number != self.state.shape.lock_page() {
             self.make_room()?;
-            self.dirty.insert(number, page.to_vec());
+            self.dirty.insert(number, DirtyPage::new(page.to_vec()));
         }
         Ok(())
     }
@@ -134,10 +157,9 @@ impl Transaction<'_> {
             return Err(Error::ChecksumMismatch);
         }
         // The files may still hold old content for new pages that no delta has touched.
-        let zeros = shape.zeros();
         for number in self.kept_pages + 1..=shape.page_count {
             if !self.dirty.contains_key(&number) && !self.written.contains_key(&number) {
-                self.put(number, &zeros)?;
+                self.put(number, &shape.zeros())?;
             }
         }
         if self.dirty.is_empty() {
@@ -188,13 +210,13 @@ impl Transaction<'_> {
             }
         }
         for (number, page) in &self.dirty {
-            replace(*number, page_checksum(*number, page));
+            replace(*number, page.checksum(*number));
         }
         sum
     }
 
     /// Makes a page dirty, and returns its current content.
-    fn load(&mut self, number: u32) -> Result<&mut Vec<u8>> {
+    fn load(&mut self, number: u32) -> Result<&mut [u8]> {
         if !self.dirty.contains_key(&number) {
             self.make_room()?;
             let mut page = self.state.shape.zeros();
@@ -206,9 +228,9 @@ impl Transaction<'_> {
             } else if number <= self.kept_pages {
                 self.writer.read_verified(number, &mut page)?;
             }
-            self.dirty.insert(number, page);
+            self.dirty.insert(number, DirtyPage::new(page));
         }
-        Ok(self.dirty.entry(number).or_default())
+        Ok(self.dirty.entry(number).or_default().change())
     }
 
     /// Writes the dirty pages to the WAL if they take too much memory. No reader sees them yet.
@@ -227,8 +249,8 @@ impl Transaction<'_> {
         let mut output = Vec::with_capacity(bytes);
         while let Some((number, page)) = self.dirty.pop_first() {
             let is_commit_frame = commits && self.dirty.is_empty();
-            self.state.append(number, &page, is_commit_frame, &mut output);
-            let checksum = page_checksum(number, &page);
+            self.state.append(number, &page.content, is_commit_frame, &mut output);
+            let checksum = page.checksum(number);
             self.written.insert(number, WrittenPage { frame: self.state.frames, checksum });
             self.frames.push(number);
         }
