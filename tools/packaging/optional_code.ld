@@ -1,21 +1,17 @@
 /* Places the code of optional features together, so that less of it is resident while they are off.
  *
  * On a page fault, Linux also maps the cached pages nearby, so unused functions become resident if
- * they lie between used ones. The patterns match Rust's legacy mangling, and change only the order
- * of functions. `make bench-idle-features` measures the effect.
+ * they lie between used ones. The patterns change only the order of functions.
+ * `make bench-idle-features` measures the effect.
  */
 OVERWRITE_SECTIONS {
   .text : {
-    /* The functions of the crates for HTTP, object stores and discovery. */
-    *(.text._ZN15quorumlite_http* .text._ZN4axum* .text._ZN7reqwest* .text._ZN3url*
-      .text._ZN4http* .text._ZN2h2* .text._ZN5hyper* .text._ZN10hyper_util*
-      .text._ZN12object_store* .text._ZN9quick_xml* .text._ZN8crc_fast*
-      .text._ZN7mdns_sd* .text._ZN6domain*)
-    /* The trait implementations and destructors of their types. */
-    *(.text.*axum..* .text.*reqwest..* .text.*url..*
-      .text.*http..* .text.*h2..* .text.*hyper..* .text.*hyper_util..*
-      .text.*object_store..* .text.*quick_xml..* .text.*crc_fast..*
-      .text.*mdns_sd..* .text.*domain..*)
+    /* The functions that name a crate for HTTP, object stores or discovery, in their path or their
+     * type arguments. Rust's v0 mangling writes a crate as `_`, its length and its name. */
+    *(.text.*_15quorumlite_http* .text.*_4axum* .text.*_9axum_core* .text.*_7reqwest*
+      .text.*_3url* .text.*_4http* .text.*_2h2* .text.*_5hyper* .text.*_10hyper_util*
+      .text.*_12object_store* .text.*_9quick_xml* .text.*_8crc_fast*
+      .text.*_7mdns_sd* .text.*_6domain*)
     *(.text .text.*)
   }
 }
