@@ -19,6 +19,7 @@
 #![warn(unreachable_pub)]
 
 mod api;
+mod buffered_file;
 mod client;
 mod conditions;
 mod connection;

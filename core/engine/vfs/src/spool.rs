@@ -1,11 +1,11 @@
 //! [`Spool`]: a private file that is in memory while it is small.
 
-use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 
 use quorumlite_base::error::Result;
-use quorumlite_base::host::system::FileExt;
+
+use crate::buffered_file::BufferedFile;
 
 /// Bytes beyond this offset are in a temporary file.
 const MEMORY_BYTES: usize = 4 << 20;
@@ -17,7 +17,7 @@ pub(crate) struct Spool {
     dir: PathBuf,
     memory: Vec<u8>,
     /// Has no name, and is never synced.
-    file: Option<File>,
+    file: Option<BufferedFile>,
     len: u64,
 }
 
@@ -38,9 +38,7 @@ impl Spool {
             self.memory[range].copy_from_slice(head);
         }
         if !tail.is_empty() {
-            self.on_file(|file| {
-                file.write_all_at(tail, offset.saturating_sub(MEMORY_BYTES as u64))
-            })?;
+            self.on_file(|file| file.write(offset.saturating_sub(MEMORY_BYTES as u64), tail))?;
         }
         self.len = self.len.max(offset + bytes.len() as u64);
         Ok(())
@@ -57,9 +55,7 @@ impl Spool {
         copied.copy_from_slice(&stored[..copied.len()]);
         hole.fill(0);
         if !tail.is_empty() {
-            self.on_file(|file| {
-                file.read_exact_at(tail, offset.saturating_sub(MEMORY_BYTES as u64))
-            })?;
+            self.on_file(|file| file.read(offset.saturating_sub(MEMORY_BYTES as u64), tail))?;
         }
         beyond.fill(0);
         Ok(beyond.is_empty())
@@ -75,12 +71,13 @@ impl Spool {
         }
     }
 
-    fn on_file(&mut self, work: impl FnOnce(&File) -> io::Result<()>) -> Result<()> {
+    fn on_file(&mut self, work: impl FnOnce(&mut BufferedFile) -> io::Result<()>) -> Result<()> {
         let create = || match tempfile::tempfile_in(&self.dir) {
             Err(_) if quorumlite_pages::is_guest(&self.dir) => tempfile::tempfile(),
             created => created,
         };
-        let file = self.file.take().map_or_else(create, Ok);
+        let open = || create().map(|file| BufferedFile::new(file, 0));
+        let file = self.file.take().map_or_else(open, Ok);
         let result = file.and_then(|file| work(self.file.insert(file)));
         result.map_err(|error| quorumlite_pages::Error::Io(self.dir.clone(), error).into())
     }
