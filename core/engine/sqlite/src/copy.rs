@@ -1,5 +1,5 @@
-//! Copies whole databases with SQLite's [backup API](https://www.sqlite.org/backup.html), and
-//! prepares the private files in which backups and loads are staged.
+//! Copies whole databases with SQLite's [backup API](https://www.sqlite.org/backup.html), prepares
+//! the private files in which backups and loads are staged, and commits those of loads.
 
 use std::fs::File;
 use std::io::{Seek, SeekFrom, Write};
@@ -11,6 +11,7 @@ use quorumlite_base::host::files;
 use quorumlite_base::params;
 use quorumlite_base::statement::Params;
 use quorumlite_base::value::Value;
+use quorumlite_pages::Shape;
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::{OpenFlags, ffi};
 
@@ -172,10 +173,23 @@ impl Connection {
         Ok(inventory)
     }
 
-    /// Replaces the database with that of `source` in one transaction. Both must have the same page
-    /// size.
-    pub fn replace_with(&mut self, source: &Connection, limits: &Limits) -> Result<()> {
-        self.with_sqlite(limits, |to| copy_pages(&source.sqlite, to, limits, |_, _| {}))
+    /// Replaces the database with the private file `path` in one transaction, and returns the log
+    /// index of that. Both must have the same page size.
+    pub fn replace_with(mut self, path: &Path, limits: &Limits) -> Result<u64> {
+        let shape = Connection::open_private(path)?.shape_with_first_page(limits)?;
+        self.run("BEGIN IMMEDIATE", limits)?;
+        self.call(limits, |this| this.native().replace_with(path, shape, &limits.cancel))?;
+        Ok(self.native().index())
+    }
+
+    /// The shape of a private database, which first gets a page if it has none.
+    fn shape_with_first_page(&mut self, limits: &Limits) -> Result<Shape> {
+        if self.size(limits)? == 0 {
+            self.run("PRAGMA user_version = 0", limits)?;
+        }
+        let mut number =
+            |name| self.pragma(name, limits).map(|value| value.as_i64().unwrap_or(0) as u32);
+        Ok(Shape { page_size: number("page_size")?, page_count: number("page_count")? })
     }
 
     /// Fills a private file from the SQL text `file`, with SQLite's own default settings.

@@ -77,6 +77,20 @@ pub(crate) fn make_shared(first_page: &mut [u8], old: &Header) {
     set_shows_wal(first_page, shows_wal);
 }
 
+/// Turns the `first_page` of another database into what SQLite would write to replace the one with
+/// the header `old`.
+pub(crate) fn make_successor(
+    first_page: &mut [u8],
+    old: &Header,
+    shows_wal: bool,
+    page_count: u32,
+) {
+    let change_counter = word(old, CHANGE_COUNTER);
+    OwnFields { shows_wal, change_counter }.write_into(0, first_page, page_count);
+    let cookie = word(old, SCHEMA_COOKIE).wrapping_add(1);
+    first_page[SCHEMA_COOKIE].copy_from_slice(&cookie.to_be_bytes());
+}
+
 /// Gives the `first_page` a random schema cookie if its own differs from that in the header `old`.
 /// Returns whether it does.
 pub(crate) fn randomize_changed_schema_cookie(first_page: &mut [u8], old: &Header) -> bool {

@@ -1,12 +1,14 @@
 //! What the native API needs from a connection of the bundled SQLite, beyond what a driver can say.
 
 use std::ffi::CStr;
+use std::path::Path;
 
 use bytes::Bytes;
+use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::Result;
-use quorumlite_pages::Overlay;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Empty, State};
+use quorumlite_pages::{Overlay, Shape};
 use rusqlite::ffi::{self, sqlite3};
 
 use crate::connection::{Connection, Pinning};
@@ -157,6 +159,16 @@ impl Native {
         let attachment = &mut self.connection().attachment;
         attachment.receipts = receipts;
         attachment.is_required = are_required;
+    }
+
+    /// Commits the pages of the file at `path` instead of the open write transaction, which the
+    /// caller must then roll back. The file must have `shape`, the page size of this database, no
+    /// journal and no other user.
+    ///
+    /// # Errors
+    /// Those of a commit; `BACKUP_FAILED` if the file cannot be read; the reason of `cancel`.
+    pub fn replace_with(&mut self, path: &Path, shape: Shape, cancel: &Cancel) -> Result<()> {
+        self.connection().replace_with(path, shape, cancel)
     }
 
     /// Lets the open write transaction end like a read if it has changed nothing.

@@ -85,7 +85,7 @@ fn replace(
 ) -> Result<(u64, u64)> {
     let folder = Scratch::new(node)?;
     let sql = node.sql();
-    let path = folder.path().join("copy");
+    let mut path = folder.path().join("copy");
     let check = |file: &Path| {
         checked_copy(file, &path, &limits).map_err(|error| match error.code() {
             ErrorCode::BackupFailed | ErrorCode::ConfigLoad => error,
@@ -125,21 +125,21 @@ fn replace(
     }
     let page_size = database.pragma("page_size", &limits)?;
     if page_size != copy.pragma("page_size", &limits)? {
-        let resized = folder.path().join("resized");
+        path = folder.path().join("resized");
         copy.run(&format!("PRAGMA page_size = {}", page_size.as_i64().unwrap_or(0)), &limits)?;
-        copy.vacuum_into(&resized, &limits).map_err(|error| match error.kind() {
+        copy.vacuum_into(&path, &limits).map_err(|error| match error.kind() {
             ErrorKind::Sql => {
                 unusable(file, &format!("its page size cannot be changed: {}", error.message()))
             }
             _ => error,
         })?;
-        copy = Connection::open_private(&resized)?;
+        copy = Connection::open_private(&path)?;
     }
     let bytes = copy.size(&limits)?;
+    drop(copy);
     limits.lock_deadline = node.deadline(timeout);
     database.native().attach(load_receipt(), true);
-    database.replace_with(&copy, &limits)?;
-    let index = database.native().index();
+    let index = database.replace_with(&path, &limits)?;
     node.advance_to(index);
     Ok((index, bytes))
 }

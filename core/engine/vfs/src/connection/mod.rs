@@ -22,6 +22,7 @@ mod overlay;
 mod page_cache;
 mod pending;
 mod reading;
+mod replace;
 mod spare;
 mod wal_limit;
 mod write_lock;
