@@ -4,12 +4,14 @@ use super::{Writer, WrittenThrough, free_mark};
 use crate::checksum_file::Stamp;
 use crate::error::{Error, Result};
 use crate::file::Lock;
-use crate::page::Position;
-use crate::wal::WalState;
+use crate::page::{Position, page_checksum};
+use crate::wal::{FRAME_HEADER, WalState};
 use crate::wal_index::MARKS;
 
 /// A WAL file up to this size is overwritten instead of truncated, which makes its syncs faster.
 const MAX_KEPT_WAL_BYTES: u64 = 16 << 20;
+/// A checkpoint writes up to this many bytes of adjacent pages together.
+const RUN_BYTES: usize = 256 << 10;
 
 impl Writer {
     /// Makes all commits durable. The caller may then record [`Writer::position`] as synced, and
@@ -148,16 +150,21 @@ impl Writer {
             return self.check_not_overwritten();
         }
         if let Some(frames) = self.inherited_frames {
-            self.rewrite_wal(frames)?;
-            // The system may have dropped the lost frames from its cache since the recovery.
-            self.check_wal()?;
+            if frames > 0 {
+                self.rewrite_wal(frames)?;
+                // The system may have dropped the lost frames from its cache since the recovery.
+                self.check_wal()?;
+            }
             self.guard_sync(|writer| {
                 // An adopted file may never have been synced.
                 writer.files.database.sync()?;
                 writer.paths.sync_folders()
             })?;
         }
-        self.guard_sync(|writer| writer.files.wal.sync())?;
+        if self.synced_wal != Some(self.state) {
+            self.guard_sync(|writer| writer.files.wal.sync())?;
+            self.synced_wal = Some(self.state);
+        }
         self.inherited_frames = None;
         self.synced = self.position;
         self.check_paths()?;
@@ -180,9 +187,6 @@ impl Writer {
     /// Writes the first `frames` again, because an earlier writer's sync may have failed. The
     /// system then still shows the data, but never stores it.
     fn rewrite_wal(&self, frames: u32) -> Result<()> {
-        if frames == 0 {
-            return Ok(());
-        }
         let mut buffer = Vec::new();
         let mut start = 0;
         // Frame 0 stands for the header.
@@ -218,14 +222,18 @@ impl Writer {
         self.stamp = None;
         let shape = self.state.shape;
         let files = &self.files;
-        let mut page = self.state.shape.zeros();
         self.stamp_as_changing()?;
-        for (&number, frame) in self.frames.range(..=shape.page_count) {
-            if (copied + 1..=limit).contains(frame) {
-                self.read_verified(number, &mut page)?;
-                files.database.write(u64::from(number - 1) * u64::from(shape.page_size), &page)?;
-                files.checksums.set_checksums(number, &[self.checksums[number as usize - 1]])?;
-            }
+        let due = self.frames.range(..=shape.page_count).map(|(number, frame)| (*number, *frame));
+        let due: Vec<_> = due.filter(|(_, frame)| (copied + 1..=limit).contains(frame)).collect();
+        let runs = due.chunk_by(|(one, _), (next, _)| one + 1 == *next);
+        let mut frames = Vec::new();
+        let mut pages = Vec::new();
+        for run in runs.flat_map(|run| run.chunks(RUN_BYTES / shape.page_size as usize)) {
+            self.read_run(run, &mut frames, &mut pages)?;
+            let (first, _) = run[0];
+            files.database.write(u64::from(first - 1) * u64::from(shape.page_size), &pages)?;
+            let checksums = &self.checksums[first as usize - 1..][..run.len()];
+            files.checksums.set_checksums(first, checksums)?;
         }
         if limit == self.state.frames {
             files.database.set_len(shape.bytes())?;
@@ -234,6 +242,31 @@ impl Writer {
         let stamp = Stamp::renew(&files.database)?;
         self.stamp = Some(stamp);
         files.checksums.set_stamp(stamp)
+    }
+
+    /// Makes `pages` the verified content of the pages whose numbers and frames are in `run`.
+    /// Adjacent frames are read together, into `buffer`.
+    fn read_run(
+        &self,
+        run: &[(u32, u32)],
+        buffer: &mut Vec<u8>,
+        pages: &mut Vec<u8>,
+    ) -> Result<()> {
+        let frame_bytes = FRAME_HEADER + self.state.shape.page_size as usize;
+        pages.clear();
+        for adjacent in run.chunk_by(|(_, one), (_, next)| one + 1 == *next) {
+            let (_, first_frame) = adjacent[0];
+            buffer.resize(adjacent.len() * frame_bytes, 0);
+            self.files.wal.read(self.state.end_of(first_frame - 1), buffer)?;
+            for (&(number, _), frame) in adjacent.iter().zip(buffer.chunks(frame_bytes)) {
+                let page = &frame[FRAME_HEADER..];
+                if page_checksum(number, page) != self.checksums[number as usize - 1] {
+                    return Err(Error::DamagedPage(number));
+                }
+                pages.extend_from_slice(page);
+            }
+        }
+        Ok(())
     }
 
     /// Call this before writing to the database file.

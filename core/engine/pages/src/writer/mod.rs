@@ -62,6 +62,8 @@ pub struct Writer {
     sealed: Option<Position>,
     /// The position at this writer's last sync of the WAL.
     synced: Option<Position>,
+    /// The WAL at that sync. Each commit and each restart leads to another.
+    synced_wal: Option<WalState>,
     written_through: WrittenThrough,
 }
 

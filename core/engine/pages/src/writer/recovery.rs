@@ -142,6 +142,7 @@ impl Writer {
             has_failed_sync: false,
             sealed: None,
             synced: None,
+            synced_wal: None,
             written_through: WrittenThrough::default(),
         };
         if FileId::at(&paths.database).map_err(at(&paths.database))? != writer.file_id()? {
