@@ -13,8 +13,8 @@ use super::layout::Layout;
 use super::separated::Separated;
 use crate::failure::{Failure, print_error};
 
-/// The most rows and bytes that are held in memory.
-const ROWS: usize = 10_000;
+/// The most rows and bytes that are held in memory. More rows would not stay in the processor's cache.
+const ROWS: usize = 1000;
 const BYTES: usize = 8 << 20;
 
 impl Shell {
@@ -40,8 +40,8 @@ impl Shell {
         };
         let delimiter = self.delimiter(name, is_csv)?;
         let file = File::open(name).map_err(|e| unreadable(name, e))?;
-        let rows =
-            Separated::new(BufReader::new(file), delimiter).map_err(|e| unreadable(name, e))?;
+        let source = BufReader::with_capacity(64 << 10, file);
+        let rows = Separated::new(source, delimiter).map_err(|e| unreadable(name, e))?;
         let columns = self.columns(table)?;
         self.wait(self.session.execute("SAVEPOINT import", ()))?;
         let imported = self.insert_rows(name, rows, skip, table, columns);

@@ -1,11 +1,9 @@
 //! [`Separated`]: rows of separated values, such as CSV.
 //!
-//! `csv_core` splits the values. It accepts any input and drops empty lines, so this adds the checks
-//! that keep rows from vanishing, and returns an empty line as a row with one empty value.
+//! The format is that of RFC 4180, with any separator and any line end. Input in which rows could
+//! vanish is refused, and an empty line is a row with one empty value.
 
 use std::io::{self, BufRead};
-
-use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 
 use super::input::MAX_INPUT_BYTES;
 
@@ -27,24 +25,16 @@ impl Row {
     }
 }
 
-/// One value.
-struct Field {
-    value: Vec<u8>,
-    /// Its spelling in the file.
-    raw: Vec<u8>,
-    /// The separator or line end after it, unless the file ends there.
-    end: Option<u8>,
-}
-
 /// A streaming row parser.
 pub struct Separated<R> {
     source: R,
-    parser: Reader,
     pub separator: u8,
     /// The first row only names the separator, as in `sep=;`.
     pub has_declaration: bool,
-    /// The current line. The parser's own count ignores CR.
+    /// The current line.
     line: u64,
+    /// The number of values in the last row.
+    width: usize,
     /// Whether the rows so far have ended with CR alone.
     ends_with_cr: Option<bool>,
 }
@@ -58,8 +48,7 @@ impl<R: BufRead> Separated<R> {
         let declared = declared_separator(source.fill_buf()?);
         let has_declaration = declared.is_some();
         let separator = declared.unwrap_or(separator);
-        let parser = ReaderBuilder::new().delimiter(separator).build();
-        Ok(Separated { source, parser, separator, has_declaration, line: 1, ends_with_cr: None })
+        Ok(Separated { source, separator, has_declaration, line: 1, width: 0, ends_with_cr: None })
     }
 
     /// The next row, or `None` at the end.
@@ -68,7 +57,8 @@ impl<R: BufRead> Separated<R> {
     /// A read error, invalid UTF-8, an oversized row, a stray quote or a stray CR.
     pub fn next(&mut self) -> io::Result<Option<Row>> {
         let Some(first) = self.peek()? else { return Ok(None) };
-        let mut row = Row { line: self.line, values: Vec::new(), has_quotes: false };
+        let values = Vec::with_capacity(self.width);
+        let mut row = Row { line: self.line, values, has_quotes: false };
         if matches!(first, b'\r' | b'\n') {
             self.source.consume(1);
             self.finish_line(first)?;
@@ -77,67 +67,101 @@ impl<R: BufRead> Separated<R> {
         }
         let mut room = MAX_INPUT_BYTES;
         loop {
-            let Field { value, raw, end } = self.field(room)?;
-            room = room.saturating_sub(raw.len() + size_of::<String>());
-            let value = self.text(value, &raw)?;
-            row.has_quotes |= raw.starts_with(b"\"");
+            let is_quoted = self.peek()? == Some(b'"');
+            let (value, end) = if is_quoted { self.quoted(room)? } else { self.bare(room)? };
+            room = room
+                .checked_sub(value.len() + size_of::<String>())
+                .ok_or_else(|| self.too_long())?;
+            row.has_quotes |= is_quoted;
             row.values.push(value);
             match end {
                 Some(end) if end == self.separator => continue,
                 Some(end) => self.finish_row(end)?,
                 None => {}
             }
+            self.width = row.values.len();
             return Ok(Some(row));
         }
     }
 
-    /// Reads a value of at most `room` bytes.
-    fn field(&mut self, room: usize) -> io::Result<Field> {
+    /// Reads a value without quotes of at most `room` bytes. Also returns the separator or line end
+    /// after it, unless the file ends there.
+    fn bare(&mut self, room: usize) -> io::Result<(String, Option<u8>)> {
         let mut value = Vec::new();
-        let mut raw = Vec::new();
-        let mut output = [0; 256];
+        let end = self.read_until([self.separator, b'\r', b'\n'], &mut value, room)?;
+        Ok((self.text(value)?, end))
+    }
+
+    /// As [`Separated::bare`], for a value that begins with a quote. It counts the lines in that.
+    fn quoted(&mut self, room: usize) -> io::Result<(String, Option<u8>)> {
+        self.source.consume(1);
+        let mut value = Vec::new();
+        let (is_closed, end) = loop {
+            let has_quote = self.read_until([b'"'; 3], &mut value, room)?.is_some();
+            let next = self.peek()?;
+            self.source.consume(usize::from(next.is_some()));
+            match next {
+                Some(b'"') => value.push(b'"'),
+                Some(b'\r' | b'\n') | None => break (has_quote, next),
+                Some(other) => break (other == self.separator, next),
+            }
+        };
+        let value = self.text(value)?;
+        // A quote that was left open takes in all rows up to the next quote.
+        if !is_closed {
+            return Err(invalid(format!(
+                "the quote that opens in line {} is not closed before a {:?} or the end of a line: \
+                 close it, double any quote inside it, or set the file's separator with .separator",
+                self.line,
+                char::from(self.separator)
+            )));
+        }
+        if value.contains('\n') || value.contains('\r') {
+            let breaks = value.matches(['\r', '\n']).count() - value.matches("\r\n").count();
+            self.line += breaks as u64;
+        }
+        Ok((value, end))
+    }
+
+    /// Appends the bytes before the next of `ends` to `value`, which may grow to `room` bytes. Takes
+    /// and returns that end, unless the file has none.
+    fn read_until(
+        &mut self,
+        ends: [u8; 3],
+        value: &mut Vec<u8>,
+        room: usize,
+    ) -> io::Result<Option<u8>> {
+        let [one, two, three] = ends;
         loop {
             let input = self.source.fill_buf()?;
-            let (result, read, written) = self.parser.read_field(input, &mut output);
-            raw.extend_from_slice(&input[..read]);
-            value.extend_from_slice(&output[..written]);
-            self.source.consume(read);
-            if raw.len() > room {
-                let line = self.line;
-                return Err(invalid(format!(
-                    "the row in line {line} is too long, or has a quote that is not closed"
-                )));
+            let at = input.iter().position(|byte| *byte == one || *byte == two || *byte == three);
+            let end = at.map(|at| input[at]);
+            let len = at.unwrap_or(input.len());
+            value.extend_from_slice(&input[..len]);
+            self.source.consume(len + usize::from(end.is_some()));
+            if value.len() > room {
+                return Err(self.too_long());
             }
-            if matches!(result, ReadFieldResult::Field { .. } | ReadFieldResult::End) {
-                let end = raw.pop_if(|_| read > 0);
-                return Ok(Field { value, raw, end });
+            if end.is_some() || len == 0 {
+                return Ok(end);
             }
         }
     }
 
-    /// Checks a value against its `raw` spelling, and counts the lines in it.
-    fn text(&mut self, value: Vec<u8>, raw: &[u8]) -> io::Result<String> {
+    fn too_long(&self) -> io::Error {
         let line = self.line;
-        let Some(value) = String::from_utf8(value).ok().filter(|text| !text.contains('\0')) else {
-            return Err(invalid(format!(
-                "line {line} is not UTF-8 text: if the file is in UTF-16 or another encoding, save \
-                 it as UTF-8, and remove any NUL characters"
-            )));
-        };
-        if raw.starts_with(b"\"") {
-            // A quote that was left open takes in all rows up to the next quote.
-            if raw != format!("\"{}\"", value.replace('"', "\"\"")).as_bytes() {
-                return Err(invalid(format!(
-                    "the quote that opens in line {line} is not closed before a {:?} or the end of \
-                     a line: close it, double any quote inside it, or set the file's separator \
-                     with .separator",
-                    char::from(self.separator)
-                )));
-            }
-            let breaks = value.matches(['\r', '\n']).count() - value.matches("\r\n").count();
-            self.line += breaks as u64;
-        }
-        Ok(value)
+        invalid(format!("the row in line {line} is too long, or has a quote that is not closed"))
+    }
+
+    fn text(&self, value: Vec<u8>) -> io::Result<String> {
+        let text = if value.contains(&0) { None } else { String::from_utf8(value).ok() };
+        text.ok_or_else(|| {
+            invalid(format!(
+                "line {} is not UTF-8 text: if the file is in UTF-16 or another encoding, save it \
+                 as UTF-8, and remove any NUL characters",
+                self.line
+            ))
+        })
     }
 
     /// Among lines that end with LF, a CR alone may just as well be a part of a value.
@@ -203,6 +227,7 @@ mod tests {
             ("a,,\"b, \"\"c\"\"\nd\"\n,\n", vec![vec!["a", "", "b, \"c\"\nd"], vec!["", ""]]),
             ("\u{feff}\"a\r\",b\r", vec![vec!["a\r", "b"]]),
             ("\"\"\n", vec![vec![""]]),
+            ("\"a\",\"\"\"\"\r\n\"b\"", vec![vec!["a", "\""], vec!["b"]]),
             ("5\" nail,", vec![vec!["5\" nail", ""]]),
         ] {
             assert_eq!(rows(text.as_bytes()).expect("rows"), expected, "{text:?}");
