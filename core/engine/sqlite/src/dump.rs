@@ -4,6 +4,7 @@
 //! and `application_id`. A virtual table is written as its shadow tables, so the dump needs no
 //! module.
 
+use std::fmt::Write as _;
 use std::io::Write;
 use std::path::Path;
 
@@ -167,13 +168,14 @@ impl Dump<'_> {
         connection.with_sqlite(limits, |sqlite| {
             let select = format!("SELECT {list} FROM {table} NOT INDEXED");
             let mut select = sqlite.prepare(&select).map_err(convert)?;
+            let mut quote = sqlite.prepare_cached("SELECT quote(?1)").map_err(convert)?;
             let mut rows = select.raw_query();
             let mut line = String::new();
             while let Some(row) = rows.next().map_err(convert)? {
                 line.clone_from(&insert);
                 for column in 0..columns.len() {
                     line += if column > 0 { "," } else { "" };
-                    literal(sqlite, row.get_ref(column).map_err(convert)?, &mut line)
+                    literal(&mut quote, row.get_ref(column).map_err(convert)?, &mut line)
                         .map_err(convert)?;
                 }
                 line += ");\n";
@@ -196,27 +198,31 @@ impl Dump<'_> {
     }
 }
 
-/// Appends `value` as a literal that SQLite reads back exactly.
+/// Appends `value` as a literal that SQLite reads back exactly. `quote` calls that SQL function.
 fn literal(
-    sqlite: &rusqlite::Connection,
+    quote: &mut rusqlite::Statement<'_>,
     value: ValueRef<'_>,
     to: &mut String,
 ) -> rusqlite::Result<()> {
     match value {
         ValueRef::Null => *to += "NULL",
-        ValueRef::Integer(number) => *to += &number.to_string(),
+        // Writing to a `String` cannot fail.
+        ValueRef::Integer(number) => _ = write!(to, "{number}"),
         ValueRef::Real(number) if number.is_infinite() => {
             *to += if number > 0.0 { "1e999" } else { "-1e999" }
         }
         // SQLite prints negative zero without its sign, but parses the sign.
         ValueRef::Real(number) if number == 0.0 && number.is_sign_negative() => *to += "-0.0",
         // `quote()` prints enough digits for SQLite's own parser.
-        ValueRef::Real(number) => {
-            let mut quote = sqlite.prepare_cached("SELECT quote(?1)")?;
-            *to += &quote.query_row([number], |row| row.get::<_, String>(0))?;
-        }
+        ValueRef::Real(number) => quote.query_row([number], |row| {
+            *to += row.get_ref(0)?.as_str()?;
+            Ok(())
+        })?,
         ValueRef::Blob(bytes) => blob(bytes, to),
         ValueRef::Text(bytes) => match std::str::from_utf8(bytes) {
+            Ok(text) if memchr::memchr3(b'\'', b'\r', 0, bytes).is_none() => {
+                to.extend(["'", text, "'"]);
+            }
             Ok(text) => *to += &string(text),
             Err(_) => {
                 *to += "CAST(";

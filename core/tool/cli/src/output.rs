@@ -16,7 +16,12 @@ pub struct Output {
 
 impl Output {
     fn new(to: impl Write + 'static, escapes_controls: bool) -> Output {
-        Output { to: BufWriter::new(Box::new(to)), name: None, once: false, escapes_controls }
+        Output {
+            to: BufWriter::with_capacity(64 << 10, Box::new(to)),
+            name: None,
+            once: false,
+            escapes_controls,
+        }
     }
 
     /// Standard output.
@@ -78,13 +83,23 @@ impl Write for Output {
         }
         let at = (0..bytes.len()).find(|at| is_control(&bytes[*at..])).unwrap_or(bytes.len());
         match bytes {
-            _ if at > 0 => self.to.write(&bytes[..at]),
+            _ if at > 0 => self.to.write_all(&bytes[..at]).map(|()| at),
             // C1 controls (U+0080 to U+009F) are equivalent to ESC and a letter.
             [0xc2, second, ..] => self.to.write_all(&[b'^', b'[', second ^ 0xc0]).map(|()| 2),
             // Caret notation, such as `^[` for ESC.
             [first, ..] => self.to.write_all(&[b'^', first ^ 0x40]).map(|()| 1),
             [] => Ok(0),
         }
+    }
+
+    fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        if !self.escapes_controls {
+            return self.to.write_all(bytes);
+        }
+        while !bytes.is_empty() {
+            bytes = &bytes[self.write(bytes)?..];
+        }
+        Ok(())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -42,9 +42,10 @@ impl Lines {
         }
         let values = row.iter().map(|value| match (style.mode, value) {
             (Mode::Quote, value) => literal(value).into(),
-            (Mode::Csv, value) if !value.is_null() => {
-                csv(&shown(value, ""), &style.column_separator).into_owned().into()
-            }
+            (Mode::Csv, value) if !value.is_null() => match shown(value, "") {
+                Cow::Borrowed(text) => csv(text, &style.column_separator),
+                Cow::Owned(text) => csv(&text, &style.column_separator).into_owned().into(),
+            },
             _ => shown(value, &style.null),
         });
         write_joined(style, values, out)

@@ -88,14 +88,13 @@ fn finite(number: f64) -> String {
 /// The shortest text that round-trips, in SQLite's format: always with a decimal point, and with an
 /// exponent if it would be long.
 fn real(number: f64) -> String {
-    const LONGEST: i32 = 17;
-    let text = format!("{number:e}");
-    let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or(0);
-    if (-4..LONGEST).contains(&exponent) {
+    if number == 0.0 || (1e-4..1e17).contains(&number.abs()) {
         let text = number.to_string();
         return if text.contains('.') { text } else { text + ".0" };
     }
+    let text = format!("{number:e}");
+    let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
+    let exponent: i32 = exponent.parse().unwrap_or(0);
     let point = if digits.contains('.') { "" } else { ".0" };
     let sign = if exponent < 0 { '-' } else { '+' };
     format!("{digits}{point}e{sign}{:02}", exponent.abs())
