@@ -1,5 +1,5 @@
-//! Copies whole databases with SQLite's [backup API](https://www.sqlite.org/backup.html), prepares
-//! the private files in which backups and loads are staged, and commits those of loads.
+//! Copies whole databases, prepares the private files in which backups and loads are staged, and
+//! commits those of loads.
 
 use std::fs::File;
 use std::io::{Seek, SeekFrom, Write};
@@ -17,6 +17,7 @@ use rusqlite::{OpenFlags, ffi};
 
 use crate::connection::{Connection, Limits};
 use crate::error::{convert, from_code};
+use crate::main_file::MainFile;
 use crate::policy::{Origin, Scope};
 use crate::settings::sqlite_defaults;
 use crate::sql::{
@@ -26,6 +27,8 @@ use crate::unknown_name::UnknownName;
 
 /// The pages between two checks for cancellation.
 const STEP_PAGES: i32 = 256;
+/// The same in bytes, for a copy that needs no pages of a WAL.
+const STEP_BYTES: usize = 1 << 20;
 /// The offset of the two bytes that say whether a file is in WAL mode
 /// (<https://www.sqlite.org/fileformat2.html#file_format_version_numbers>).
 const FORMAT_VERSIONS: u64 = 18;
@@ -101,8 +104,13 @@ impl Connection {
 
     /// The size of the database in bytes.
     pub fn size(&mut self, limits: &Limits) -> Result<u64> {
-        let [pages, bytes] = ["page_count", "page_size"].map(|name| self.pragma(name, limits));
-        Ok((pages?.as_i64().unwrap_or(0) * bytes?.as_i64().unwrap_or(0)).unsigned_abs())
+        self.shape(limits).map(Shape::bytes)
+    }
+
+    fn shape(&mut self, limits: &Limits) -> Result<Shape> {
+        let mut number =
+            |name| self.pragma(name, limits).map(|value| value.as_i64().unwrap_or(0) as u32);
+        Ok(Shape { page_count: number("page_count")?, page_size: number("page_size")? })
     }
 
     /// Writes one snapshot to the new file `path`, which is not in WAL mode. `progress` gets the
@@ -118,16 +126,27 @@ impl Connection {
     ) -> Result<()> {
         let failed = |e| backup_failed("write", path, e);
         self.run("BEGIN", limits)?;
-        let total = self.size(limits)?;
+        let shape = self.shape(limits)?;
+        let total = shape.bytes();
         let mut file = files::create(path).map_err(failed)?;
         check_free_space(&file, total).map_err(failed)?;
-        let mut copy = Connection::open_private(path)?;
-        copy.run("PRAGMA journal_mode = OFF", limits)?;
         progress(0, total);
-        let step = |done: u64, of: u64| progress(total / of.max(1) * done, total);
-        self.with_sqlite(limits, |from| copy_pages(from, &mut copy.sqlite, limits, step))
-            .map_err(|error| unwritable(error, path))?;
-        drop(copy);
+        self.with_sqlite(limits, |from| {
+            let Some(from) = MainFile::of(from, shape.page_size).filter(|_| total > 0) else {
+                let step = |done: u64, of: u64| progress(total / of.max(1) * done, total);
+                return copy_pages(from, path, limits, step)
+                    .map_err(|error| unwritable(error, path));
+            };
+            let mut block = vec![0; total.min(STEP_BYTES as u64) as usize];
+            for offset in (0..total).step_by(STEP_BYTES) {
+                limits.cancel.reason().map_or(Ok(()), Err)?;
+                block.truncate((total - offset).min(STEP_BYTES as u64) as usize);
+                from.read(offset, &mut block)?;
+                file.write_all(&block).map_err(failed)?;
+                progress(offset + block.len() as u64, total);
+            }
+            Ok(())
+        })?;
         // The copy of a database without pages has one.
         if total != 0 && file.metadata().map_err(failed)?.len() != total {
             return Err(differs(path));
@@ -187,9 +206,7 @@ impl Connection {
         if self.size(limits)? == 0 {
             self.run("PRAGMA user_version = 0", limits)?;
         }
-        let mut number =
-            |name| self.pragma(name, limits).map(|value| value.as_i64().unwrap_or(0) as u32);
-        Ok(Shape { page_size: number("page_size")?, page_count: number("page_count")? })
+        self.shape(limits)
     }
 
     /// Fills a private file from the SQL text `file`, with SQLite's own default settings.
@@ -248,14 +265,17 @@ pub fn with_sequences<T>(sql: &str, mut run: impl FnMut(&str) -> Result<T>) -> R
     }
 }
 
+/// Copies to the private file `path` with the [backup API](https://www.sqlite.org/backup.html).
 /// `progress` gets the pages done and their total.
 fn copy_pages(
     from: &rusqlite::Connection,
-    to: &mut rusqlite::Connection,
+    path: &Path,
     limits: &Limits,
     progress: impl Fn(u64, u64),
 ) -> Result<()> {
-    let backup = Backup::new(from, to).map_err(convert)?;
+    let mut copy = Connection::open_private(path)?;
+    copy.run("PRAGMA journal_mode = OFF", limits)?;
+    let backup = Backup::new(from, &mut copy.sqlite).map_err(convert)?;
     loop {
         limits.cancel.reason().map_or(Ok(()), Err)?;
         // The message of the connection is set only when the backup ends.

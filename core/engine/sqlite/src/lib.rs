@@ -30,6 +30,7 @@ mod functions;
 mod guards;
 mod hooks;
 mod inspect;
+mod main_file;
 mod memory;
 mod offline;
 mod per_database;
