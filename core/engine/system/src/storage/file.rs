@@ -225,8 +225,8 @@ fn connect(path: &Path) -> rusqlite::Result<Connection> {
     ))?;
     if !conn.prepare("SELECT 1 FROM sqlite_schema")?.exists([])? {
         conn.execute_batch(
-            "PRAGMA auto_vacuum = FULL;
-             CREATE TABLE entries(key BLOB NOT NULL UNIQUE, value BLOB NOT NULL)",
+            "BEGIN; PRAGMA auto_vacuum = FULL;
+             CREATE TABLE entries(key BLOB NOT NULL UNIQUE, value BLOB NOT NULL); COMMIT",
         )?;
     }
     Ok(conn)
