@@ -9,6 +9,8 @@ use crate::buffered_file::BufferedFile;
 
 /// Bytes beyond this offset are in a temporary file.
 const MEMORY_BYTES: usize = 4 << 20;
+/// The first write reserves enough for a small transaction.
+const FIRST_BYTES: usize = 16 << 10;
 /// An empty spool keeps this much memory for the next transaction.
 const KEPT_BYTES: usize = 128 << 10;
 
@@ -33,15 +35,23 @@ impl Spool {
     pub(crate) fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<()> {
         let (head, tail) = bytes.split_at(in_memory(offset, bytes.len()));
         if !head.is_empty() {
-            let range = offset as usize..offset as usize + head.len();
-            self.memory.resize(self.memory.len().max(range.end), 0);
-            self.memory[range].copy_from_slice(head);
+            self.write_in_memory(offset as usize, head);
         }
         if !tail.is_empty() {
             self.on_file(|file| file.write(offset.saturating_sub(MEMORY_BYTES as u64), tail))?;
         }
         self.len = self.len.max(offset + bytes.len() as u64);
         Ok(())
+    }
+
+    fn write_in_memory(&mut self, offset: usize, bytes: &[u8]) {
+        if self.memory.capacity() == 0 {
+            self.memory.reserve(FIRST_BYTES);
+        }
+        self.memory.resize(self.memory.len().max(offset), 0);
+        let (replaced, added) = bytes.split_at(bytes.len().min(self.memory.len() - offset));
+        self.memory[offset..][..replaced.len()].copy_from_slice(replaced);
+        self.memory.extend_from_slice(added);
     }
 
     /// Fills `buffer` from `offset`, with zeros beyond the end. Returns whether it did not reach
