@@ -217,8 +217,13 @@ impl ChecksumFile {
 
     /// The checksums of the first `count` pages.
     pub(crate) fn checksums(&self, count: u32) -> Result<Vec<u64>> {
+        self.checksums_from(1, count)
+    }
+
+    /// The checksums of `count` consecutive pages from `first` on.
+    pub(crate) fn checksums_from(&self, first: u32, count: u32) -> Result<Vec<u64>> {
         let mut words = vec![[0; 8]; count as usize];
-        self.0.read(CHECKSUMS_OFFSET, words.as_flattened_mut())?;
+        self.0.read(checksum_offset(first), words.as_flattened_mut())?;
         Ok(words.into_iter().map(u64::from_le_bytes).collect())
     }
 

@@ -1,9 +1,15 @@
 //! [`Reader`]: snapshots of a database, in any thread or process.
 
+mod known_checksums;
+mod read_ahead;
+
+use std::sync::atomic::{Ordering, fence};
 use std::time::Duration;
 
 use quorumlite_base::env;
 
+use self::known_checksums::{Generation, KnownChecksums};
+use self::read_ahead::ReadAhead;
 use crate::error::{Error, Result};
 use crate::file::Lock;
 use crate::files::{Files, Paths};
@@ -30,6 +36,9 @@ pub struct Reader {
     pin: Option<(usize, u32)>,
     /// For reading frames.
     buffer: Vec<u8>,
+    checksums: KnownChecksums,
+    /// It is empty between snapshots.
+    ahead: ReadAhead,
 }
 
 /// The open files of a [`Reader`]. To other programs, it is like a connection that has closed.
@@ -53,18 +62,24 @@ impl Reader {
 
     /// As [`Reader::open`], with the `checksums` that the node has lent if this process is a guest.
     pub fn open_with(paths: &Paths, checksums: Option<&std::fs::File>) -> Result<Reader> {
-        Ok(Reader {
-            files: Files::open_for_reader(paths, checksums)?,
+        Files::open_for_reader(paths, checksums).map(Reader::new)
+    }
+
+    fn new(files: Files) -> Reader {
+        Reader {
+            files,
             last: None,
             pin: None,
             buffer: Vec::new(),
-        })
+            checksums: KnownChecksums::default(),
+            ahead: ReadAhead::default(),
+        }
     }
 
     /// Another reader of the same database. It needs one descriptor, where [`Reader::open`] needs
     /// five.
     pub fn try_clone(&self) -> Result<Reader> {
-        Ok(Reader { files: self.files.try_clone()?, last: None, pin: None, buffer: Vec::new() })
+        self.files.try_clone().map(Reader::new)
     }
 
     /// Ends the current snapshot, and begins one of the last commit. Pages that were read at the
@@ -96,6 +111,19 @@ impl Reader {
     /// system call, and does not protect any page.
     pub fn unchanged_position(&self) -> Option<Position> {
         Some(self.last.filter(|last| self.files.index.header() == Some(last.header))?.position)
+    }
+
+    /// Reads a page of the last snapshot, which may have ended, without a read mark. Returns false
+    /// if the WAL has changed since, or after any error. `page` then has no meaning.
+    ///
+    /// Nothing that a snapshot of the last commit reads is overwritten before another header is
+    /// published: a checkpoint writes only pages that it finds in the WAL, and the WAL starts again
+    /// only after its new header. So a page is right if the header is still the same afterwards.
+    pub fn read_if_unchanged(&mut self, number: u32, page: &mut [u8]) -> bool {
+        let Some(Snapshot { state, .. }) = self.last else { return false };
+        let read = self.read_page(&state, self.files.index.backfilled(), number, page);
+        fence(Ordering::Acquire);
+        read.is_ok() && self.unchanged_position().is_some()
     }
 
     /// Moves the current snapshot to the last commit if `accepts` agrees, and returns whether it
@@ -167,6 +195,7 @@ impl Reader {
 
     /// Ends the current snapshot, if there is one.
     pub fn end(&mut self) -> Result<()> {
+        self.ahead = ReadAhead::default();
         self.pin.take().map_or(Ok(()), |(mark, _)| self.files.index.unlock_marks(mark..mark + 1))
     }
 
@@ -178,7 +207,39 @@ impl Reader {
         }
         self.files.index.leave().ok()?;
         self.files.database.unlock(OWN_SHARED_BYTE).ok()?;
-        Some(SuspendedReader(Reader { last: None, ..self }))
+        Some(SuspendedReader(Reader::new(self.files)))
+    }
+
+    /// Reads and verifies a page of `state`, whose first `merged_frames` the database file has.
+    fn read_page(
+        &mut self,
+        state: &WalState,
+        merged_frames: u32,
+        number: u32,
+        page: &mut [u8],
+    ) -> Result<()> {
+        let (files, shape) = (&self.files, state.shape);
+        shape.check_page(number, page)?;
+        if let Some(frame) = files.index.find(number, merged_frames, state.frames) {
+            return state.read_verified(&files.wal, frame, number, page, &mut self.buffer);
+        }
+        let generation = Generation { salt: state.salt, merged_frames };
+        let known = self.checksums.get(&files.checksums, generation, shape, number)?;
+        if self.pin.is_some()
+            && let Some(ahead) = self.ahead.page(&files.database, shape, number)
+            && page_checksum(number, ahead) == known
+        {
+            page.copy_from_slice(ahead);
+            return Ok(());
+        }
+        files.read_database(shape, number, page)?;
+        let found = page_checksum(number, page);
+        // A new writer may have rebuilt a damaged checksum file.
+        if found == known || found == files.checksums.checksum(number)? {
+            Ok(())
+        } else {
+            Err(Error::DamagedPage(number))
+        }
     }
 
     /// Returns `None` if the attempt must be repeated.
@@ -258,18 +319,9 @@ impl Pages for Reader {
     }
 
     fn read(&mut self, number: u32, page: &mut [u8]) -> Result<()> {
-        let (Some(Snapshot { state, .. }), Some((_, backfilled))) = (&self.last, self.pin) else {
+        let (Some(Snapshot { state, .. }), Some((_, skipped))) = (self.last, self.pin) else {
             return Err(Error::Malformed);
         };
-        state.shape.check_page(number, page)?;
-        if let Some(frame) = self.files.index.find(number, backfilled, state.frames) {
-            return state.read_verified(&self.files.wal, frame, number, page, &mut self.buffer);
-        }
-        self.files.read_database(state.shape, number, page)?;
-        if page_checksum(number, page) == self.files.checksums.checksum(number)? {
-            Ok(())
-        } else {
-            Err(Error::DamagedPage(number))
-        }
+        self.read_page(&state, skipped, number, page)
     }
 }

@@ -39,6 +39,52 @@ fn opening_does_not_read_the_database_and_a_damaged_page_reaches_no_delta() {
 }
 
 #[test]
+fn a_scan_finds_a_flipped_bit_in_any_page() {
+    let history = History::generate(2, 512, 30);
+    let index = (1..=30).max_by_key(|index| history.image(*index).bytes.len()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let paths = paths(dir.path());
+    let mut writer = history.create(&paths, index);
+    assert!(writer.truncate_wal().unwrap());
+    assert!(writer.shape().page_count > 12, "the scan is too short to read ahead");
+    let mut reader = Reader::open(&paths).unwrap();
+    for number in 1..=writer.shape().page_count {
+        let last_bit = u64::from(number) * 512 * 8 - 1;
+        flip(&paths.database, |_| last_bit);
+        reader.begin().unwrap();
+        let scan = Image::of(&mut reader);
+        assert!(matches!(scan, Err(Error::DamagedPage(found)) if found == number));
+        assert!(!reader.read_if_unchanged(number, &mut [0; 512]));
+        flip(&paths.database, |_| last_bit);
+    }
+}
+
+#[test]
+fn a_reader_that_knew_the_old_checksum_notices_a_lost_write() {
+    let history = History::generate(2, 512, 12);
+    let mut pairs = history.image(6).pages().zip(history.image(12).pages());
+    let ((number, old), _) = pairs.find(|(old, new)| old != new).unwrap();
+    for merge in [Writer::checkpoint, Writer::truncate_wal] {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = paths(dir.path());
+        let mut writer = history.create(&paths, 6);
+        assert!(writer.truncate_wal().unwrap());
+        let mut reader = Reader::open(&paths).unwrap();
+        reader.begin().unwrap();
+        history.check(&mut reader, 6);
+        reader.end().unwrap();
+
+        history.advance(&mut writer, 12).unwrap();
+        assert!(merge(&mut writer).unwrap());
+        let mut file = File::options().write(true).open(&paths.database).unwrap();
+        file.seek(SeekFrom::Start(u64::from(number - 1) * 512)).unwrap();
+        file.write_all(old).unwrap();
+        reader.begin().unwrap();
+        assert!(matches!(reader.read(number, &mut [0; 512]), Err(Error::DamagedPage(_))));
+    }
+}
+
+#[test]
 fn a_half_written_index_header_does_not_stop_readers() {
     // The offsets of the two copies' frame counts.
     for offset in [16, 64] {

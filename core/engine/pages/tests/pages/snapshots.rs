@@ -89,6 +89,8 @@ fn readers_in_other_threads_see_only_whole_commits_in_order() {
                     let index = reader.begin().unwrap().index;
                     assert!(index >= std::mem::replace(&mut last, index));
                     history.check(&mut reader, index);
+                    reader.end().unwrap();
+                    read_without_mark(&history, &mut reader, index);
                 }
             });
         }
@@ -99,6 +101,41 @@ fn readers_in_other_threads_see_only_whole_commits_in_order() {
         is_done.store(true, Ordering::Relaxed);
         written.unwrap();
     });
+}
+
+/// Returns how many pages of the commit `index` could be read.
+fn read_without_mark(history: &History, reader: &mut Reader, index: u64) -> usize {
+    let mut count = 0;
+    for (number, expected) in history.image(index).pages() {
+        let mut page = vec![0; expected.len()];
+        if reader.read_if_unchanged(number, &mut page) {
+            assert!(page == expected, "the page {number} of {index} differs");
+            count += 1;
+        }
+    }
+    count
+}
+
+#[test]
+fn pages_need_no_read_mark_until_the_wal_changes() {
+    let history = History::generate(6, 512, 6);
+    let dir = tempfile::tempdir().unwrap();
+    let paths = paths(dir.path());
+    let mut writer = history.create(&paths, 2);
+    let mut reader = Reader::open(&paths).unwrap();
+    let all = history.image(2).pages().count();
+    reader.begin().and_then(|_| reader.end()).unwrap();
+    assert_eq!(read_without_mark(&history, &mut reader, 2), all);
+    assert!(writer.checkpoint().unwrap());
+    assert_eq!(read_without_mark(&history, &mut reader, 2), all);
+    assert!(writer.truncate_wal().unwrap());
+    assert_eq!(read_without_mark(&history, &mut reader, 2), 0);
+
+    reader.begin().and_then(|_| reader.end()).unwrap();
+    history.advance(&mut writer, 6).unwrap();
+    // The file and its checksums now agree on pages that the snapshot must not show.
+    assert!(writer.checkpoint().unwrap());
+    assert_eq!(read_without_mark(&history, &mut reader, 2), 0);
 }
 
 #[test]
