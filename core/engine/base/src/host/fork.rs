@@ -350,6 +350,8 @@ unsafe extern "C" fn in_child() {
     }
     GUARDS.store(usize::from(DEPTH.get() > 0), Ordering::SeqCst);
     FORKING.store(0, Ordering::SeqCst);
+    // Another thread of the parent may have seen the increase of `prepare`.
+    FORKS.fetch_add(1, Ordering::SeqCst);
     let mut null = Null(-1);
     for (index, bits) in CLOSE_ON_FORK.iter().enumerate() {
         let mut left = bits.swap(0, Ordering::SeqCst);

@@ -27,6 +27,7 @@ pub(crate) mod owner;
 pub mod per_process;
 pub mod persistent_id;
 pub mod private;
+pub mod process;
 #[cfg_attr(windows, path = "windows/system.rs")]
 pub mod system;
 pub mod temporary_folder;
