@@ -2,6 +2,7 @@
 //!
 //! The files only move forward, so the reads of one machine are monotonic without any bookkeeping.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -180,13 +181,33 @@ impl Backend {
         }
         let cancel = match &options.cancel {
             Some(_) if may_block => self.cancel_with(&options.cancel),
-            own => own.as_ref().unwrap_or(self.closing()).clone(),
+            Some(own) => own.clone(),
+            None => self.closing_on_this_thread(),
         };
         let sql = &self.sql;
         let read = self.read(options, cancel);
         let settings = statement.settings.or(sql.settings);
         let answer = sql.pool.try_query(&sql.database, statement, settings, &read, may_block);
         answer.map(|answer| self.counted(answer)).transpose()
+    }
+
+    /// A token that ends with [`Backend::closing`]. A query clones its token several times, and all
+    /// cores would contend for the reference count of a shared one.
+    fn closing_on_this_thread(&self) -> Cancel {
+        thread_local! {
+            /// The last handle's token, and a child of it.
+            static LAST: Cell<Option<(Cancel, Cancel)>> = const { Cell::new(None) };
+        }
+        let closing = self.closing();
+        let own = LAST.try_with(|last| {
+            let known = last.take().filter(|(parent, _)| parent.is(closing));
+            let (parent, child) =
+                known.unwrap_or_else(|| (closing.clone(), Cancel::child([closing])));
+            last.set(Some((parent, child.clone())));
+            child
+        });
+        // A thread may still read while it ends.
+        own.unwrap_or_else(|_| closing.clone())
     }
 
     /// Runs `work`, which only reads, on the files as they are.

@@ -12,7 +12,7 @@ use openraft::type_config::alias::WatchReceiverOf;
 use quorumlite_base::env::{self, Eager};
 
 use crate::storage::state_machine::StateMachine;
-use crate::types::TypeConfig;
+use crate::types::{Metrics, TypeConfig};
 
 type Inner = openraft::Raft<TypeConfig, StateMachine>;
 type ServerMetrics = RaftServerMetrics<TypeConfig>;
@@ -23,6 +23,7 @@ pub(crate) type ServerChanges = WatchReceiverOf<TypeConfig, ServerMetrics>;
 pub(crate) struct Raft {
     inner: Inner,
     changes: ServerChanges,
+    all_metrics: WatchReceiverOf<TypeConfig, Metrics>,
 }
 
 impl Raft {
@@ -36,13 +37,19 @@ impl Raft {
                 sender.send_if_different(now);
             }
         }));
-        Raft { inner, changes }
+        Raft { all_metrics: inner.metrics(), inner, changes }
     }
 
     /// Watches the role, the vote, the leader and the membership. It closes when Raft stops. A
     /// change arrives here a moment after it has in `server_metrics`.
     pub(crate) fn server_changes(&self) -> ServerChanges {
         self.changes.clone()
+    }
+
+    /// Looks at the current metrics. A new receiver for each look would change reference counts
+    /// that all cores share.
+    pub(crate) fn with_metrics<T>(&self, look: impl FnOnce(&Metrics) -> T) -> T {
+        look(&self.all_metrics.borrow_watched())
     }
 }
 

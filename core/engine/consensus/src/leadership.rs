@@ -105,12 +105,12 @@ impl Leadership {
     /// reads are linearizable. It applies the entries that add members before those can commit
     /// anything.
     pub fn is_single_node(&self) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.state == ServerState::Leader
-            && is_only_member(&metrics.id, metrics.membership_config.membership())
-            // Not Raft's applied index, which includes entries that are only queued.
-            && self.database.applied_term() == Some(metrics.current_term)
+        self.raft.with_metrics(|metrics| {
+            metrics.state == ServerState::Leader
+                && is_only_member(&metrics.id, metrics.membership_config.membership())
+                // Not Raft's applied index, which includes entries that are only queued.
+                && self.database.applied_term() == Some(metrics.current_term)
+        })
     }
 
     /// The leader's id and address, as far as this node knows.

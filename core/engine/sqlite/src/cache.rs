@@ -4,6 +4,8 @@
 //! a page again is far cheaper, so the pages are given up first. The budget of descriptors is a
 //! separate matter: an idle connection closes its files when that needs them.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use foldhash::fast::FixedState;
 use hashlink::LinkedHashMap;
 
@@ -25,10 +27,27 @@ pub(crate) struct Cache {
     max_per_database: usize,
 }
 
-struct Idle {
-    connection: Connection,
+/// A connection that is ready for the cache. It is small, and measured before the cache is locked.
+pub(crate) struct Idle {
+    connection: Box<Connection>,
     purpose: Purpose,
     memory: Memory,
+    /// The one that has used it last.
+    thread: u64,
+}
+
+impl Idle {
+    pub(crate) fn new(mut connection: Box<Connection>, purpose: Purpose) -> Idle {
+        let memory = connection.memory();
+        Idle { connection, purpose, memory, thread: this_thread() }
+    }
+}
+
+/// A number that no other thread has.
+fn this_thread() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    thread_local!(static NUMBER: u64 = NEXT.fetch_add(1, Relaxed));
+    NUMBER.with(|number| *number)
 }
 
 impl Cache {
@@ -38,31 +57,51 @@ impl Cache {
     }
 
     /// The most recently used connection to `database`.
-    pub(crate) fn take(&mut self, database: &str, purpose: Purpose) -> Option<Connection> {
+    pub(crate) fn take(&mut self, database: &str, purpose: Purpose) -> Option<Box<Connection>> {
         let all = self.by_database.get_mut(database)?;
         let newest = all.iter().rposition(|idle| idle.purpose == purpose)?;
         let idle = all.remove(newest);
         Some(self.forget(idle))
     }
 
+    /// A pooled connection to `database`. If possible it is the last one of this thread, whose
+    /// memory is still in the cache of this core.
+    pub(crate) fn take_familiar(&mut self, database: &str) -> Option<Box<Connection>> {
+        let all = self.by_database.get_mut(database)?;
+        let thread = this_thread();
+        let is_own = |idle: &Idle| idle.thread == thread && idle.purpose == Purpose::Pool;
+        let Some(own) = all.iter().rposition(is_own) else {
+            return self.take(database, Purpose::Pool);
+        };
+        let idle = all.remove(own);
+        Some(self.forget(idle))
+    }
+
     /// Returns the connections that must make room, so that the caller can close them without its
     /// lock. The new one stays even if it exceeds the limit by itself.
-    pub(crate) fn put(&mut self, mut connection: Connection, purpose: Purpose) -> Vec<Connection> {
-        let memory = connection.memory();
-        self.memory.pages += memory.pages;
-        self.memory.other += memory.other;
+    pub(crate) fn put(&mut self, idle: Idle) -> Vec<Connection> {
+        self.memory.pages += idle.memory.pages;
+        self.memory.other += idle.memory.other;
         let mut excess = Vec::new();
-        match self.by_database.to_back(connection.database()) {
+        let database = idle.connection.database();
+        // A needless move would invalidate the list's cache lines on other cores.
+        let is_last = self.by_database.back().is_some_and(|(last, _)| last == database);
+        let all = if is_last {
+            self.by_database.values_mut().next_back()
+        } else {
+            self.by_database.to_back(database)
+        };
+        match all {
             Some(all) => {
-                all.push(Idle { connection, purpose, memory });
+                all.push(idle);
                 if all.len() > self.max_per_database {
                     let oldest = all.remove(0);
-                    excess.push(self.forget(oldest));
+                    excess.push(*self.forget(oldest));
                 }
             }
             None => {
-                let database = connection.database().to_owned();
-                self.by_database.insert(database, vec![Idle { connection, purpose, memory }]);
+                let database = database.to_owned();
+                self.by_database.insert(database, vec![idle]);
             }
         }
         while self.memory.pages + self.memory.other > self.max_bytes {
@@ -70,7 +109,7 @@ impl Cache {
                 continue;
             }
             let Some(oldest) = self.remove_oldest() else { break };
-            excess.push(oldest);
+            excess.push(*oldest);
         }
         excess
     }
@@ -78,7 +117,7 @@ impl Cache {
     /// Returns all connections, to be closed.
     pub(crate) fn clear(&mut self) -> Vec<Connection> {
         self.memory = Memory::default();
-        self.by_database.drain().flat_map(|(_, all)| all).map(|idle| idle.connection).collect()
+        self.by_database.drain().flat_map(|(_, all)| all).map(|idle| *idle.connection).collect()
     }
 
     /// Returns false if no connection has any.
@@ -91,7 +130,7 @@ impl Cache {
     }
 
     /// Returns `None` if only the newest connection is left.
-    fn remove_oldest(&mut self) -> Option<Connection> {
+    fn remove_oldest(&mut self) -> Option<Box<Connection>> {
         while self.by_database.front()?.1.is_empty() {
             self.by_database.pop_front();
         }
@@ -104,7 +143,7 @@ impl Cache {
         Some(self.forget(oldest))
     }
 
-    fn forget(&mut self, idle: Idle) -> Connection {
+    fn forget(&mut self, idle: Idle) -> Box<Connection> {
         self.memory.pages -= idle.memory.pages;
         self.memory.other -= idle.memory.other;
         idle.connection

@@ -21,7 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::PerDatabase;
 use crate::admission::{DescriptorPermit, Descriptors, Patience, Permit, Queue, Turns};
-use crate::cache::{Cache, Purpose};
+use crate::cache::{Cache, Idle, Purpose};
 use crate::connection::{Connection, INLINE_TIMEOUT, Limits, MAX_INLINE_BYTES, MAX_RESULT_BYTES};
 use crate::policy::{Origin, Scope};
 
@@ -91,9 +91,23 @@ pub struct Pool {
 
 /// A borrowed connection. It returns to the pool unless it is in a transaction, or has failed.
 pub struct Pooled {
-    connection: Option<Connection>,
+    connection: Option<Box<Connection>>,
     pool: Arc<Pool>,
     is_broken: bool,
+}
+
+/// One run of a query, which shows whether that is [`QUICK`].
+#[derive(Clone, Copy)]
+struct Attempt {
+    /// The hash of its SQL.
+    hash: u64,
+    begun: Instant,
+}
+
+impl Attempt {
+    fn begin(sql: &str) -> Attempt {
+        Attempt { hash: FixedState::default().hash_one(sql), begun: env::now() }
+    }
 }
 
 impl Pool {
@@ -198,24 +212,23 @@ impl Pool {
 
     /// The connection that was [kept](Pool::keep_for_single_writes) for `database`, if any.
     pub fn take_for_single_writes(&self, database: &str) -> Option<Connection> {
-        self.idle.lock().as_mut()?.take(database, Purpose::SingleWrites)
+        self.idle.lock().as_mut()?.take(database, Purpose::SingleWrites).map(|kept| *kept)
     }
 
     /// Keeps `connection` for the next thread that runs the single writes of its database.
     pub fn keep_for_single_writes(&self, connection: Connection) {
-        self.keep(connection, Purpose::SingleWrites);
+        self.keep(Box::new(connection), Purpose::SingleWrites);
     }
 
-    fn keep(&self, connection: Connection, purpose: Purpose) {
+    fn keep(&self, connection: Box<Connection>, purpose: Purpose) {
         if !connection.is_idle() {
             return;
         }
+        let kept = Idle::new(connection, purpose);
+        // The connections are closed outside the lock, which is dropped before `kept`.
         let mut idle = self.idle.lock();
-        let excess = match idle.as_mut() {
-            Some(idle) => idle.put(connection, purpose),
-            None => vec![connection],
-        };
-        // The connections are closed outside the lock.
+        let Some(cache) = idle.as_mut() else { return };
+        let excess = cache.put(kept);
         drop(idle);
         drop(excess);
     }
@@ -246,7 +259,7 @@ impl Pool {
                 {
                     Err(error)
                 }
-                _ => Ok(connection),
+                _ => Ok(Box::new(connection)),
             }
         };
         let mut connection = idle.map_or_else(open, Ok)?;
@@ -272,7 +285,8 @@ impl Pool {
     ) -> Result<Rows> {
         let pool = self.clone();
         self.inspect(database, read, move |connection, limits| {
-            pool.run(connection, &statement, statement.settings, limits)
+            let attempt = Attempt::begin(&statement.sql);
+            pool.run(connection, &statement, statement.settings, limits, attempt)
         })
         .await
     }
@@ -364,33 +378,37 @@ impl Pool {
     /// Runs `statement` on this thread if nothing has to be waited for. Unless it `may_be_slow`, it
     /// must have been quick last time, and is abandoned if it is not.
     pub fn try_query(
-        self: &Arc<Self>,
+        &self,
         database: &str,
         statement: &Statement,
         settings: ConnectionSettings,
         read: &Read,
         may_be_slow: bool,
     ) -> Option<Result<Rows>> {
-        let (slot, hash) = self.slot(&statement.sql);
+        let attempt = Attempt::begin(&statement.sql);
         let mut limits = read.limits();
         if !may_be_slow {
-            if slot.load(Relaxed) != hash {
+            if self.slot(attempt.hash).load(Relaxed) != attempt.hash {
                 return None;
             }
-            limits.deadline = limits.deadline.min(env::now() + INLINE_TIMEOUT);
+            limits.deadline = limits.deadline.min(attempt.begun + INLINE_TIMEOUT);
         }
         let _permit = self.queries.try_acquire().ok()?;
-        let mut pooled = self.try_take(database, read.origin)?;
-        pooled.native().set_shows_pending_writes(!read.confirmed);
-        pooled.native().set_may_block(false);
-        pooled.native().begin_lazily();
-        let usual = (!may_be_slow).then(|| pooled.limit_values(MAX_INLINE_BYTES));
-        let result = self.run(&mut pooled, statement, settings, &limits);
+        // It is not `Pooled`, because all cores would contend for the pool's reference count.
+        let mut connection = self.idle.lock().as_mut()?.take_familiar(database)?;
+        prepare(&mut connection, Scope::Query, read.origin);
+        connection.native().set_shows_pending_writes(!read.confirmed);
+        connection.native().set_may_block(false);
+        connection.native().begin_lazily();
+        let usual = (!may_be_slow).then(|| connection.limit_values(MAX_INLINE_BYTES));
+        let result = self.run(&mut connection, statement, settings, &limits, attempt);
         if let Some(bytes) = usual {
-            pooled.limit_values(bytes);
+            connection.limit_values(bytes);
         }
-        pooled.native().set_may_block(true);
-        if !pooled.native().end_lazily() {
+        connection.native().set_may_block(true);
+        let is_valid = connection.native().end_lazily();
+        self.keep(connection, Purpose::Pool);
+        if !is_valid {
             return None;
         }
         let is_final = |error: &Error| {
@@ -412,15 +430,15 @@ impl Pool {
         statement: &Statement,
         settings: ConnectionSettings,
         limits: &Limits,
+        Attempt { hash, begun }: Attempt,
     ) -> Result<Rows> {
-        let begun = env::now();
         connection.configure(settings)?;
         let result = if statement.needs_only_first_row {
             connection.execute_to_first_row(&statement.sql, &statement.params, limits)
         } else {
             connection.execute(&statement.sql, &statement.params, limits)
         };
-        let (slot, hash) = self.slot(&statement.sql);
+        let slot = self.slot(hash);
         let value = if result.is_ok() && env::since(begun) <= QUICK { hash } else { 0 };
         // A needless store would invalidate the cache line on other cores.
         if slot.load(Relaxed) != value {
@@ -429,9 +447,8 @@ impl Pool {
         result.map(|outcome| outcome.rows)
     }
 
-    fn slot(&self, sql: &str) -> (&AtomicU64, u64) {
-        let hash = FixedState::default().hash_one(sql);
-        (&self.quick[hash as usize % self.quick.len()], hash)
+    fn slot(&self, hash: u64) -> &AtomicU64 {
+        &self.quick[hash as usize % self.quick.len()]
     }
 
     /// If the process has no descriptors for another connection, the queries take turns to wait for
@@ -466,15 +483,17 @@ impl Pool {
         }
     }
 
-    fn take_idle(&self, database: &str) -> Option<Connection> {
+    fn take_idle(&self, database: &str) -> Option<Box<Connection>> {
         self.idle.lock().as_mut()?.take(database, Purpose::Pool)
     }
 
-    fn lend(self: &Arc<Self>, mut connection: Connection, scope: Scope, origin: Origin) -> Pooled {
-        connection.set_policy(scope, origin);
-        // A reader must never be taken for a writer, and given the lock early.
-        connection.native().set_speculative(scope == Scope::Query);
-        connection.native().set_shows_pending_writes(true);
+    fn lend(
+        self: &Arc<Self>,
+        mut connection: Box<Connection>,
+        scope: Scope,
+        origin: Origin,
+    ) -> Pooled {
+        prepare(&mut connection, scope, origin);
         Pooled { connection: Some(connection), pool: self.clone(), is_broken: false }
     }
 }
@@ -522,6 +541,14 @@ impl Drop for Pooled {
             self.pool.keep(connection, Purpose::Pool);
         }
     }
+}
+
+/// Undoes what the last borrower has chosen.
+fn prepare(connection: &mut Connection, scope: Scope, origin: Origin) {
+    connection.set_policy(scope, origin);
+    // A reader must never be taken for a writer, and given the lock early.
+    connection.native().set_speculative(scope == Scope::Query);
+    connection.native().set_shows_pending_writes(true);
 }
 
 async fn admit(
