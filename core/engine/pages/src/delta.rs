@@ -16,6 +16,8 @@ use crate::page::{FIXED_BYTES, Pages, Shape, page_checksum};
 const HEADER: usize = 8;
 /// Pages are compared in words of this size. A smaller gap would not pay for another range header.
 const WORD: usize = 8;
+/// Equal bytes are skipped in blocks of this size.
+const BLOCK: usize = 8 * WORD;
 
 /// An encoded delta whose ranges all lie within the database.
 #[derive(Debug, Clone, Copy)]
@@ -131,6 +133,10 @@ impl<'a, P: Pages + ?Sized> DeltaEncoder<'a, P> {
         if number == 1 && page[..FIXED_BYTES] != self.old[..FIXED_BYTES] {
             return Err(Error::Malformed);
         }
+        // With a rollback journal, each commit has the first page, which seldom differs.
+        if page == self.old {
+            return Ok(());
+        }
         let change = page_checksum(number, page).wrapping_sub(page_checksum(number, &self.old));
         self.checksum = self.checksum.wrapping_add(change);
         for range in changed_ranges(&self.old, page) {
@@ -160,16 +166,26 @@ fn header(shape: Shape) -> Vec<u8> {
 
 /// The runs of differing words, without the equal bytes at their ends.
 fn changed_ranges<'a>(old: &'a [u8], new: &'a [u8]) -> impl Iterator<Item = Range<usize>> + 'a {
-    let pairs = old.as_chunks::<WORD>().0.iter().zip(new.as_chunks::<WORD>().0);
-    let differences = pairs.map(|(old, new)| u64::from_le_bytes(*old) ^ u64::from_le_bytes(*new));
-    let mut words = differences.enumerate();
+    let mut done = 0;
     std::iter::from_fn(move || {
+        let blocks = pairs::<BLOCK>(&old[done..], &new[done..]);
+        let skipped = done + BLOCK * blocks.take_while(|(old, new)| old == new).count();
+        let differences = pairs::<WORD>(&old[skipped..], &new[skipped..])
+            .map(|(old, new)| u64::from_le_bytes(*old) ^ u64::from_le_bytes(*new));
+        let mut words = (skipped / WORD..).zip(differences);
         let differs = |(_, bits): &(usize, u64)| *bits != 0;
         let (first_word, first_bits) = words.find(differs)?;
-        let rest_of_run = words.by_ref().take_while(differs);
+        let rest_of_run = words.take_while(differs);
         let (last_word, last_bits) = rest_of_run.last().unwrap_or((first_word, first_bits));
         let start = first_word * WORD + first_bits.trailing_zeros() as usize / 8;
-        let end = (last_word + 1) * WORD - last_bits.leading_zeros() as usize / 8;
-        Some(start..end)
+        done = (last_word + 1) * WORD;
+        Some(start..done - last_bits.leading_zeros() as usize / 8)
     })
+}
+
+fn pairs<'a, const N: usize>(
+    old: &'a [u8],
+    new: &'a [u8],
+) -> impl Iterator<Item = (&'a [u8; N], &'a [u8; N])> {
+    old.as_chunks().0.iter().zip(new.as_chunks().0)
 }

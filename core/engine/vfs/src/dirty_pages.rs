@@ -68,8 +68,10 @@ impl DirtyPages {
 
     /// As [`DirtyPages::read`], with zeros for the rest.
     pub(crate) fn read_written(&mut self, offset: u64, buffer: &mut [u8]) -> Result<()> {
-        buffer.fill(0);
-        self.read(offset, buffer, |_, _| Ok(()))
+        self.read(offset, buffer, |_, rest| {
+            rest.fill(0);
+            Ok(())
+        })
     }
 
     pub(crate) fn truncate(&mut self, file_size: u64) {
