@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use quorumlite::{
     Cancel, Config, Consistency, Error, ErrorKind, Node, ReadOptions, RowStream, Rows, Statement,
-    Value, WriteOptions, params,
+    TransactionMode, TransactionOptions, Value, WriteOptions, params,
 };
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -33,6 +33,30 @@ fn local(timeout: Duration) -> ReadOptions {
         timeout: Some(timeout),
         ..Default::default()
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_query_for_one_row_or_value_stops_there() {
+    let node = Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.unwrap();
+    // Later runs need no worker.
+    for _ in 0..3 {
+        assert_eq!(node.query_value(NUMBERS, ()).await.unwrap(), Some(1));
+        assert_eq!(node.query_one(NUMBERS, ()).await.unwrap(), Some((1,)));
+    }
+    node.execute("CREATE TABLE t(n)", ()).await.unwrap();
+    for mode in [TransactionMode::Immediate, TransactionMode::Optimistic] {
+        let options = TransactionOptions { mode: Some(mode), ..Default::default() };
+        let transaction = node.begin(options).unwrap();
+        if mode == TransactionMode::Immediate {
+            assert_eq!(transaction.query_value(NUMBERS, ()).await.unwrap(), Some(1));
+        }
+        transaction.execute("INSERT INTO t VALUES (1), (2)", ()).await.unwrap();
+        assert_eq!(transaction.query_value("SELECT n FROM t", ()).await.unwrap(), Some(1));
+        transaction.commit().await.unwrap();
+    }
+    assert_eq!(node.query_value("SELECT n FROM t", ()).await.unwrap(), Some(1));
+    assert_eq!(node.query("SELECT n FROM t", ()).await.unwrap().len(), 4);
+    node.close().await.unwrap();
 }
 
 /// Waits until as many reads run as the node allows, so that others are queued.
