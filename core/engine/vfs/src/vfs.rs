@@ -253,28 +253,33 @@ unsafe fn find(name: *const c_char, suffix: &str) -> Option<(Arc<Mount>, String)
 /// # Safety
 /// As for [`find`].
 unsafe fn is_private(name: *const c_char) -> bool {
+    // SAFETY: see above.
+    unsafe { mount_of_private(name) }.is_some()
+}
+
+/// The mount of the database whose WAL or journal is `name`, if that is replicated.
+///
+/// # Safety
+/// As for [`find`].
+unsafe fn mount_of_private(name: *const c_char) -> Option<Arc<Mount>> {
     thread_local! {
-      /// The last database that was found. With a rollback journal, SQLite asks twice for each
-      /// transaction.
+      /// The last database that was found. With a rollback journal, SQLite asks two or three times
+      /// for each transaction.
       static LAST: RefCell<(Vec<u8>, Weak<Mount>)> = const { RefCell::new((Vec::new(), Weak::new())) };
     }
     // SAFETY: see above.
-    let path = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) }.to_bytes());
-    let Some(path) =
-        path.and_then(|path| path.strip_suffix(b"-wal").or(path.strip_suffix(b"-journal")))
-    else {
-        return false;
-    };
-    let is_last = |(last, mount): &(Vec<u8>, Weak<Mount>)| {
-        last == path && mount.upgrade().is_some_and(|mount| mount.is_open())
+    let path = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) }.to_bytes())?;
+    let path = path.strip_suffix(b"-wal").or(path.strip_suffix(b"-journal"))?;
+    let known = |(last, mount): &(Vec<u8>, Weak<Mount>)| {
+        mount.upgrade().filter(|mount| last == path && mount.is_open())
     };
     // A connection may close while its thread ends.
-    if LAST.try_with(|last| is_last(&last.borrow())) == Ok(true) {
-        return true;
+    if let Ok(Some(mount)) = LAST.try_with(|last| known(&last.borrow())) {
+        return Some(mount);
     }
-    let Some((mount, _)) = path_of(path).and_then(Mount::find) else { return false };
+    let (mount, _) = Mount::find(path_of(path)?)?;
     _ = LAST.try_with(|last| last.replace((path.to_vec(), Arc::downgrade(&mount))));
-    true
+    Some(mount)
 }
 
 unsafe extern "C" fn open(
@@ -293,14 +298,19 @@ unsafe extern "C" fn open(
         }
         crate::opened_files::record(name);
     }
-    let kinds = [ffi::SQLITE_OPEN_MAIN_DB, ffi::SQLITE_OPEN_WAL, ffi::SQLITE_OPEN_MAIN_JOURNAL];
-    let kind = kinds.into_iter().zip(["", "-wal", "-journal"]).find(|(kind, _)| flags & kind != 0);
+    let kinds = [ffi::SQLITE_OPEN_MAIN_DB, ffi::SQLITE_OPEN_WAL];
+    let kind = kinds.into_iter().zip(["", "-wal"]).find(|(kind, _)| flags & kind != 0);
     // SAFETY: see the top of the file. The name of a WAL leads to its database file.
     unsafe {
         if name.is_null()
             && let Some(spool) = crate::temporary_files::create()
         {
             return open_private(handle, spool, flags, out_flags);
+        }
+        if flags & ffi::SQLITE_OPEN_MAIN_JOURNAL != 0
+            && let Some(mount) = mount_of_private(name)
+        {
+            return open_private(handle, Spool::new(mount.dir().to_owned()), flags, out_flags);
         }
         let open_plain =
             move || next!(vfs, xOpen(name, handle, flags, out_flags), ffi::SQLITE_CANTOPEN);
@@ -348,12 +358,12 @@ unsafe extern "C" fn open(
                     let extend = is_default.then_some(extend_late as Extend);
                     File::Database(file, Sqlite::new(api, has_shared_cache, extend))
                 }
-                ffi::SQLITE_OPEN_WAL => {
+                // The WAL.
+                _ => {
                     let database = (api.database_file_object)(name);
                     Handle::database(database).ok_or_else(open_plain)?.0.open_wal();
                     File::Wal(database)
                 }
-                _ => File::Journal(Spool::new(mount.places.dir().to_owned())),
             };
             Handle::create(handle, file);
             if !out_flags.is_null() {
