@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{ConflictCause, Error, ErrorCode, ErrorKind, Result};
@@ -145,6 +146,9 @@ impl Connection {
                 if audit.is_none() {
                     self.end_watches().inspect_err(|_| _ = self.roll_back())?;
                 }
+                if !results.is_empty() {
+                    self.reset_deferred_violations().inspect_err(|_| _ = self.roll_back())?;
+                }
                 self.set_writer(request.writer);
                 // Most single statements succeed, and are faster without a savepoint.
                 let is_protected = uses_savepoints || !request.is_single_change();
@@ -181,6 +185,25 @@ impl Connection {
         }
     }
 
+    /// Commits a batch with `receipts` even if no page has changed, and returns the log index.
+    pub fn commit(&mut self, receipts: Bytes) -> Result<u64> {
+        self.native().attach(receipts, true);
+        let mut committed = self.run("COMMIT", &Limits::none());
+        // SQLite does not show whether the last request has left a negative count. It then refuses
+        // to begin the commit, which is far rarer than the resets that would prevent it.
+        let is_violation = |error: &Error| error.kind() == ErrorKind::Constraint;
+        if committed.as_ref().is_err_and(is_violation)
+            && self.in_transaction()
+            && !self.violates_deferred()
+        {
+            let reset = self.reset_deferred_violations();
+            committed = reset.and_then(|()| self.run("COMMIT", &Limits::none()));
+        }
+        self.native().attach(Bytes::new(), false);
+        committed.inspect_err(|_| _ = self.roll_back())?;
+        Ok(self.native().index())
+    }
+
     /// Runs `request` in a transaction of its own, and also returns the rows that it has written.
     /// After a success the transaction stays open. Call [`Connection::drop_watches`] after the last.
     ///
@@ -199,6 +222,7 @@ impl Connection {
         // Even a write without rows needs an auditor, which drops the watches before a definition.
         let audit = recording.map(Audit::Record).or(request.audit()).or(Some(Audit::None));
         let result = self.run_request(request, audit, false, cancel, &mut 0);
+        let result = result.and_then(|results| self.reset_deferred_violations().map(|()| results));
         let log = self.hooks.row_log.take().unwrap_or_default();
         if !matches!(result, Ok(Ok(_))) {
             self.roll_back()?;
@@ -256,7 +280,6 @@ impl Connection {
                 self.run("PRAGMA defer_foreign_keys = OFF", &unlimited)?;
             }
         }
-        self.reset_deferred_violations()?;
         Ok(result)
     }
 

@@ -13,7 +13,6 @@ use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashlink::LruCache;
 use quorumlite_base::error::{Error, ErrorCode, Result};
@@ -318,18 +317,6 @@ impl Connection {
     /// The other tables with rows that an `ON DELETE` action would change if `table` were emptied.
     pub fn dependent_children(&mut self, table: &str, limits: &Limits) -> Result<Vec<String>> {
         self.with_sqlite(limits, |sqlite| dependent_children(sqlite, table))
-    }
-
-    /// Commits with `receipts` even if no page has changed, and returns the log index.
-    pub fn commit(&mut self, receipts: Bytes) -> Result<u64> {
-        self.native().attach(receipts, true);
-        let committed = self.run("COMMIT", &Limits::none());
-        self.native().attach(Bytes::new(), false);
-        if let Err(error) = committed {
-            _ = self.roll_back();
-            return Err(error);
-        }
-        Ok(self.native().index())
     }
 
     /// Ends the transaction and the cursors, if there are any.
