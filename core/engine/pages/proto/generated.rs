@@ -383,7 +383,7 @@ pub struct Reply {
     /// It is missing if a reader has opened a file that is not replicated.
     #[prost(message, optional, tag = "2")]
     pub opened: ::core::option::Option<Opened>,
-    /// It is missing if the lock is busy.
+    /// It is missing if the lock is busy. After a commit, it is an offer of the lock.
     #[prost(message, optional, tag = "3")]
     pub grant: ::core::option::Option<Grant>,
     /// The log index of a commit.
@@ -415,6 +415,10 @@ pub struct Reply {
     /// It is missing if the file is not replicated.
     #[prost(string, optional, tag = "21")]
     pub located: ::core::option::Option<::prost::alloc::string::String>,
+    /// With an offer: the log index up to which its head and the commit's fence are current. It is
+    /// missing if only the node may confirm a transaction.
+    #[prost(uint64, optional, tag = "22")]
+    pub checked_index: ::core::option::Option<u64>,
     /// The paths of the rejected files.
     #[prost(string, repeated, tag = "40")]
     pub rejected: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,

@@ -54,6 +54,7 @@ mod folder_lock;
 pub mod guest;
 mod journal_mode;
 mod lock_file;
+mod lock_slot;
 pub mod markers;
 pub mod names;
 mod origin;
@@ -80,6 +81,7 @@ pub use files::{DATABASE_DESCRIPTORS, Paths, check_wal_not_planted};
 #[cfg(target_os = "linux")]
 pub use folder_lock::FolderLock;
 pub use journal_mode::{may_have_hot_journal, switch_to_wal};
+pub use lock_slot::{LockSlot, OFFER_TIME, OfferState};
 pub use overlay::{Overlay, SharedOverlay};
 pub use page::{
     EmptyDatabase, MAGIC, Pages, Position, Shape, page_checksum, set_shows_wal, shows_wal,

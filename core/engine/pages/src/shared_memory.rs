@@ -14,10 +14,11 @@ use quorumlite_base::read_lease::ReadLease;
 
 use crate::error::{Error, Result};
 use crate::file::{File, at};
+use crate::lock_slot::{LockSlot, OfferState};
 use crate::recent_commits::RecentCommits;
 
 pub(crate) const FILE: &str = "quorumlite-shm";
-const EARLY_LOCKS: usize = 256;
+const LOCK_SLOTS: usize = 256;
 
 /// The content of the memory. All zeros are a valid state, in which nothing may be read.
 #[repr(C)]
@@ -35,11 +36,9 @@ pub struct Shared {
     epoch: AtomicU64,
     /// Not 0 once the node has stopped after a failure. Its files then fall behind.
     has_failed: AtomicU64,
-    /// The number of each early lock that is neither confirmed nor revoked, in the slot that it
-    /// names.
-    early_locks: [AtomicU64; EARLY_LOCKS],
-    /// How many connections of other processes have a write lock or wait for a commit. After a
-    /// crash, it tells the next owner how many commits to expect.
+    lock_slots: [AtomicU64; LOCK_SLOTS],
+    /// How many connections of other processes have a write lock or an offer of one, or wait for a
+    /// commit. After a crash, it tells the next owner how many commits to expect.
     pub open_writes: AtomicU64,
     /// How many callers were told that a pending commit has failed, by this owner and earlier ones.
     pub failed_commits: AtomicU64,
@@ -84,8 +83,10 @@ impl SharedMemory {
         memory.applied.store(0, SeqCst);
         memory.has_failed.store(0, SeqCst);
         memory.visible_index.store(0, SeqCst);
-        for slot in &memory.early_locks {
-            slot.store(0, SeqCst);
+        for slot in &memory.lock_slots {
+            if OfferState::of(slot.swap(0, SeqCst)) == Some(OfferState::Open) {
+                _ = memory.open_writes.try_update(SeqCst, SeqCst, |count| count.checked_sub(1));
+            }
         }
         memory.epoch.store(owner, SeqCst);
         memory.owner.store(owner, SeqCst);
@@ -236,18 +237,8 @@ impl Shared {
         self.epoch.fetch_add(1, SeqCst);
     }
 
-    /// Registers the early lock `number`, which is not 0. Returns false if its slot is in use.
-    pub fn add_early_lock(&self, number: u64) -> bool {
-        self.slot(number).compare_exchange(0, number, SeqCst, SeqCst).is_ok()
-    }
-
-    /// Removes the early lock `number`, and returns whether it was still there. Its holder calls
-    /// this to confirm it, and the node to revoke it, so only one of them succeeds.
-    pub fn take_early_lock(&self, number: u64) -> bool {
-        number != 0 && self.slot(number).compare_exchange(number, 0, SeqCst, SeqCst).is_ok()
-    }
-
-    fn slot(&self, number: u64) -> &AtomicU64 {
-        &self.early_locks[number as usize % EARLY_LOCKS]
+    /// The slot of the early lock or the offer `number`.
+    pub fn lock_slot(&self, number: u64) -> LockSlot<'_> {
+        LockSlot { word: &self.lock_slots[number as usize % LOCK_SLOTS], number }
     }
 }

@@ -464,7 +464,7 @@ unsafe extern "C" fn file_control(
                 let options = value.filter(|_| CStr::from_ptr(*name) == c"quorumlite_options");
                 let text = match options.map(|text| text.to_str().ok()?.parse().ok()) {
                     Some(options) => {
-                        database.connection.options = options.ok_or(ffi::SQLITE_ERROR)?;
+                        database.connection.set_driver_options(options.ok_or(ffi::SQLITE_ERROR)?);
                         c"ok"
                     }
                     None if is_named(b"locking_mode") => {

@@ -96,6 +96,19 @@ impl Snapshot {
         Ok(())
     }
 
+    /// Takes `state`, which the files have, without pinning it. As after a lazy
+    /// [`Snapshot::begin`], the caller must begin again before it reads a page.
+    pub(crate) fn assume(&mut self, state: State) {
+        self.end();
+        self.pending.clear();
+        self.state = state;
+    }
+
+    /// Keeps the first pages that are read from now on, for a commit.
+    pub(crate) fn keep_pages(&mut self) {
+        self.kept = Some(Vec::new());
+    }
+
     pub(crate) fn end(&mut self) {
         self.kept = None;
         if self.is_pinned
@@ -113,7 +126,7 @@ impl Snapshot {
         let Some(first) = first_missing(&grant, self.state.version) else { return false };
         self.state = grant.head.unwrap_or_default();
         self.pending = grant.pending.split_off(first);
-        self.kept = Some(Vec::new());
+        self.keep_pages();
         true
     }
 

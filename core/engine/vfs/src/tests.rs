@@ -2,6 +2,7 @@
 //! answers it.
 
 mod node;
+mod offers;
 mod pending;
 mod private_wal;
 mod reads;

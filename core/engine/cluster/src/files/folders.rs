@@ -61,6 +61,11 @@ impl Folders {
         self.replica.memory().fence_with_files.store(fence, SeqCst);
     }
 
+    /// Whether a commit may have to wait for files.
+    pub(crate) fn has_replicator(&self) -> bool {
+        self.replicator.get().is_some()
+    }
+
     /// See [`FolderReplicator::barrier`].
     pub(crate) fn barrier(&self, fence: Option<Fence>) -> Result<Option<Barrier>> {
         if let Some(replicator) = self.replicator.get() {

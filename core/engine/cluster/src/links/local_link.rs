@@ -7,9 +7,10 @@
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use std::{io, process, thread};
+use std::{io, thread};
 
 use quorumlite_base::env;
+use quorumlite_base::host::process::Process;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Reply, Request};
 use quorumlite_vfs::{Link, Mount};
@@ -28,7 +29,7 @@ struct LocalLink {
     reply: Option<Reply>,
     /// A forked child must not touch the node, whose threads it lacks and whose shared memory it
     /// has.
-    process: u32,
+    process: Process,
 }
 
 /// Makes the connections of `mount` use this node, until it stops.
@@ -40,7 +41,7 @@ pub(super) fn connect(node: &Arc<Links>, mount: &Mount) {
             node: node.clone(),
             server: Some(LinkServer::default()),
             reply: None,
-            process: process::id(),
+            process: Process::current(),
         }))
     }));
 }
@@ -61,14 +62,8 @@ fn needs_no_timer(request: &Request) -> bool {
 impl LocalLink {
     /// Returns `None` if `request` has no reply, or the server has ended with the runtime.
     async fn answer(&mut self, node: &Arc<Links>, request: Request) -> Option<Reply> {
-        let server = self.server.as_mut()?;
-        if let Some(Call::Lock(lock)) = &request.call
-            && let Some(reply) = server.try_lock(node, lock)
-        {
-            return Some(reply);
-        }
         if needs_no_timer(&request) {
-            return server.handle(node, request).await;
+            return self.server.as_mut()?.handle(node, request).await;
         }
         let mut server = self.server.take()?;
         let links = node.clone();
@@ -88,7 +83,7 @@ impl LocalLink {
 impl Link for LocalLink {
     /// Also waits for the reply.
     fn send(&mut self, request: Request, should_stop: &dyn Fn() -> bool) -> io::Result<()> {
-        if self.process != process::id() {
+        if !self.process.is_current() {
             return Err(io::ErrorKind::NotConnected.into());
         }
         let node = running(&self.node)?;
@@ -96,6 +91,13 @@ impl Link for LocalLink {
         let _token = node.tasks.token();
         let server = self.server.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         server.thread = Some(thread::current().id());
+        if let Some(Call::Lock(lock)) = &request.call
+            && !node.ended.is_cancelled()
+            && let Some(reply) = server.try_lock(&node, lock)
+        {
+            self.reply = Some(reply);
+            return Ok(());
+        }
         let answered = {
             let answered = node.ended.run_until_cancelled(self.answer(&node, request));
             let mut answered = pin!(tokio::task::unconstrained(answered));
@@ -123,7 +125,7 @@ impl Link for LocalLink {
 impl Drop for LocalLink {
     fn drop(&mut self) {
         let Some(server) = self.server.take() else { return };
-        if self.process != process::id() {
+        if !self.process.is_current() {
             std::mem::forget(server);
         } else if let Ok(node) = running(&self.node) {
             server.end(&node);

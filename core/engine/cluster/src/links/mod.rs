@@ -129,6 +129,11 @@ impl Links {
         }
     }
 
+    /// Whether a writer may have a free lock without any wait.
+    fn grants_locks_at_once(&self) -> bool {
+        self.takeover.grace_period.is_over() && self.replica.stopped().is_none()
+    }
+
     /// Whether the supervisor must end the instance that has `fence`.
     pub(crate) fn has_lost_commit(&self, fence: Fence) -> bool {
         self.instance.has_lost_commit(fence)

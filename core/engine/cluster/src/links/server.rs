@@ -3,6 +3,9 @@
 //! A write transaction makes two requests. `Lock` returns a grant, which has the pending commits
 //! on which the transaction builds. `Commit` queues its change, releases the lock, and waits for
 //! the outcome. A large transaction first sends **chunks**, each as a `Commit` that keeps the lock.
+//!
+//! A request is expensive for a connection in another process. So the answer to its commit **offers**
+//! it the lock again, and its next transaction then needs no `Lock`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,12 +18,13 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Effect, Error, ErrorCode, ErrorKind, Result};
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{
-    Commit, Condition, Grant, Locate, Lock, Open, Opened, PlainFile, Reply, Request, Resume,
-    Supervise,
+    Change, Commit, Condition, Grant, Locate, Lock, Open, Opened, PlainFile, Reply, Request,
+    Resume, Supervise,
 };
 use quorumlite_pages::store::User;
-use quorumlite_pages::{ExclusiveLock, FILES_DATABASE, check_name};
+use quorumlite_pages::{ExclusiveLock, FILES_DATABASE, OFFER_TIME, check_name};
 use quorumlite_sqlite::with_stack;
+use quorumlite_system::Fence;
 use quorumlite_system::proto::Receipts;
 
 use super::Links;
@@ -43,6 +47,8 @@ pub(super) struct LinkServer {
     /// timeout.
     lock_deadline: Option<Instant>,
     pub(super) lock: Option<Ticket>,
+    /// The ticket to which the lock is offered, and until when.
+    offer: Option<(Ticket, Instant)>,
     /// The outcome of the last pending commit that came with the lock.
     predecessor: Option<Outcome>,
     /// The outcome of the holder's last chunk, which goes into the log while the connection encodes
@@ -64,6 +70,15 @@ impl LinkServer {
         let timeout = Duration::from_millis(request.timeout_ms).min(env::FOREVER);
         let with_index = |index| Reply { index, ..Reply::default() };
         self.unpin(node);
+        // These come between two transactions, and have nothing to do with the lock.
+        if !matches!(request.call, Some(Call::WriteThrough(_) | Call::Refresh(_))) {
+            self.end_offer();
+        }
+        if let Some(Call::Lock(lock)) = &request.call
+            && let Some(reply) = self.try_lock(node, lock)
+        {
+            return Some(reply);
+        }
         let reply = match request.call {
             Some(Call::Unlock(_)) => {
                 self.lock = None;
@@ -71,7 +86,13 @@ impl LinkServer {
             }
             Some(Call::Commit(commit)) => {
                 let commit = self.with_permissions(commit);
-                self.commit(node, commit, timeout).await.map(with_index)
+                let version = commit.change.as_ref().map_or(0, version_after);
+                let fence = commit.fence;
+                let committed = self.commit(node, commit, timeout).await;
+                committed.map(|index| Reply {
+                    index,
+                    ..self.offer(node, version, fence).unwrap_or_default()
+                })
             }
             Some(Call::IsLockWanted(_)) => {
                 let is_lock_wanted = self.lock.as_ref().is_some_and(Ticket::is_wanted);
@@ -93,6 +114,38 @@ impl LinkServer {
         };
         let failed = |error: Error| Reply { failure: Some((&error).into()), ..Reply::default() };
         Some(reply.unwrap_or_else(failed))
+    }
+
+    /// Offers the lock for the next transaction, after one with `fence` has ended at `version`.
+    fn offer(&mut self, node: &Links, version: u64, fence: Option<Fence>) -> Option<Reply> {
+        if self.thread.is_some() || self.lock.is_some() || !node.grants_locks_at_once() {
+            return None;
+        }
+        let consensus = &node.replica.consensus;
+        // Read first, so that the fence and the version are at least as recent.
+        let applied = *consensus.apply.applied().borrow();
+        consensus.system_database().leases().check_fence(fence).ok()?;
+        let (ticket, grant) = Ticket::offer(&node.locks, self.user.as_ref()?.name(), version)?;
+        self.offer = Some((ticket, env::now() + OFFER_TIME));
+        // Even a commit without pages waits for the files before it.
+        let checked_index = (!node.files.folders.has_replicator()).then_some(applied);
+        Some(Reply { grant: Some(grant), checked_index, ..Reply::default() })
+    }
+
+    /// When [`LinkServer::end_offer`] is due, if there is an offer.
+    pub(super) fn offer_deadline(&self) -> Option<Instant> {
+        self.offer.as_ref().map(|(_, deadline)| *deadline)
+    }
+
+    /// If the connection has taken the offer, it has an ordinary lock from now on.
+    pub(super) fn end_offer(&mut self) {
+        if let Some((ticket, _)) = self.offer.take()
+            && ticket.is_holder()
+        {
+            self.lock = Some(ticket);
+            self.predecessor = None;
+            self.chunk = None;
+        }
     }
 
     /// Any request after `Open` shows that the connection has opened its files. The writer of a file
@@ -215,7 +268,7 @@ impl LinkServer {
     pub(super) fn try_lock(&mut self, node: &Links, request: &Lock) -> Option<Reply> {
         self.unpin(node);
         let is_new = self.lock.is_none() && self.place.is_none();
-        if !node.takeover.grace_period.is_over() || !is_new || node.replica.stopped().is_some() {
+        if !is_new || !node.grants_locks_at_once() {
             return None;
         }
         let name = self.user.as_ref()?.name();
@@ -448,6 +501,7 @@ impl LinkServer {
     /// Releases all that this holds, because its connection has ended. Does not block.
     pub(super) fn end(mut self, node: &Arc<Links>) {
         node.files.runners.replace(&mut self.runner, None);
+        self.offer = None;
         self.lock = None;
         let places = node.replica.store().places();
         // Nobody waits for a private file to be complete, so the next sync may do that.
@@ -460,6 +514,11 @@ impl LinkServer {
             node.replica.runtime.spawn(node.tasks.track_future(close));
         }
     }
+}
+
+/// The version that the database has once `change` is committed or confirmed.
+fn version_after(change: &Change) -> u64 {
+    change.state.map_or(change.base_version, |state| state.version)
 }
 
 /// Tells the connections of all processes about the result of a commit.

@@ -22,6 +22,8 @@ pub(super) const TIME_SLICE: Duration = Duration::from_millis(20);
 
 pub(crate) struct Lock {
     pub(super) holder: Option<Holder>,
+    /// The number of the ticket to which the free lock is offered. Its connection may have taken it.
+    pub(super) offer: Option<u64>,
     /// By the number of their ticket.
     pub(super) waiters: BTreeMap<u64, Waiter>,
     /// When the lock or the database last made progress.
@@ -75,6 +77,7 @@ impl Lock {
     pub(super) fn new(version: u64) -> Lock {
         Lock {
             holder: None,
+            offer: None,
             waiters: BTreeMap::new(),
             progressed: env::now(),
             seen_version: version,
@@ -108,7 +111,14 @@ impl Lock {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.holder.is_none() && self.waiters.is_empty() && !self.pending.has_own()
+        let is_free = self.holder.is_none() && self.offer.is_none();
+        is_free && self.waiters.is_empty() && !self.pending.has_own()
+    }
+
+    /// Whether no other node waits for the lease, and it lasts for another `time`.
+    pub(super) fn keeps_lease_for(&self, time: Duration) -> bool {
+        let lasts = |lease: &WriteLease| !lease.is_ending && env::now() + time < lease.expiry;
+        self.lease.as_ref().is_some_and(lasts) && !self.awaits_lease() && !self.is_recalled()
     }
 
     /// Whether the lease is granted, and has not expired.

@@ -7,6 +7,10 @@
 //! A transaction that will probably write takes an **early** lock before its first read. Such a
 //! guess must not keep anybody waiting: it is given up if the holder stalls, and revoked for a real
 //! writer. The holder and the node race to take its number out of the shared memory.
+//!
+//! A lock that nobody wants is **offered** to its last holder, which can then take it through the
+//! shared memory alone. Any access to the lock ends the offer first, so the other code sees either a
+//! free lock or an ordinary holder.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +22,7 @@ use quorumlite_base::env::{self, InjectedBug};
 use quorumlite_base::error::{Effect, Error};
 use quorumlite_base::sync::{Mutex, MutexGuard};
 use quorumlite_pages::store::Store;
+use quorumlite_pages::{OFFER_TIME, OfferState};
 use tokio::sync::Notify;
 
 use super::lock::{Holder, Lock, STALL_TIME, TIME_SLICE, WriteLease};
@@ -77,6 +82,7 @@ impl Locks {
             Some(lock) => lock,
             None => all.entry(name.to_owned()).or_insert(Lock::new(self.store.state(name).version)),
         };
+        self.end_offer(lock);
         let result = change(lock);
         self.pass_on(lock);
         if lock.is_idle() && lock.lease.is_none() {
@@ -94,7 +100,43 @@ impl Locks {
     }
 
     pub(super) fn all(&self) -> MutexGuard<'_, BTreeMap<String, Lock>> {
-        self.all.lock()
+        let mut all = self.all.lock();
+        for lock in all.values_mut() {
+            self.end_offer(lock);
+        }
+        all
+    }
+
+    /// Offers `lock` to the ticket `number`, if a writer could begin at once and nobody waits. Returns
+    /// whether it did.
+    pub(super) fn offer(&self, lock: &mut Lock, number: u64) -> bool {
+        let is_offered = lock.is_idle()
+            && lock.pending.changes().next().is_none()
+            && (!self.needs_lease || lock.keeps_lease_for(2 * OFFER_TIME))
+            && !self.is_closing.load(Ordering::Relaxed)
+            && self.store.memory().lock_slot(number).add_offer();
+        lock.offer = is_offered.then_some(number);
+        is_offered
+    }
+
+    /// Makes the connection that has taken the offer of `lock` its holder, or else withdraws that.
+    fn end_offer(&self, lock: &mut Lock) {
+        let Some(ticket) = lock.offer.take() else { return };
+        let early = match self.store.memory().lock_slot(ticket).end_offer() {
+            None | Some(OfferState::Open) => return,
+            Some(OfferState::Early) => ticket,
+            Some(OfferState::Confirmed) => 0,
+        };
+        lock.record_progress();
+        let since = lock.progressed;
+        lock.holder = Some(Holder { ticket, since, early, thread: None, is_committing: false });
+    }
+
+    /// For how long `lock` is known to have had its holder. This changes no shared memory.
+    fn held_for(&self, lock: &Lock) -> Option<Duration> {
+        let Some(number) = lock.offer else { return Some(env::since(lock.holder?.since)) };
+        let state = self.store.memory().lock_slot(number).offer()?;
+        (state != OfferState::Open).then_some(Duration::ZERO)
     }
 
     /// Grants a free lock to the first waiter, or else gives up or requests the lease.
@@ -166,7 +208,7 @@ impl Locks {
     fn add_early_lock(&self) -> u64 {
         for _ in 0..SLOT_ATTEMPTS {
             let number = self.next_number();
-            if self.store.memory().add_early_lock(number) {
+            if self.store.memory().lock_slot(number).add_early_lock() {
                 return number;
             }
         }
@@ -199,7 +241,7 @@ impl Locks {
         lock.holder.take_if(|holder| {
             env::since(holder.since) >= STALL_TIME
                 && !InjectedBug::KeepEarlyLock.is_active()
-                && self.store.memory().take_early_lock(holder.early)
+                && self.store.memory().lock_slot(holder.early).take_early_lock()
         });
     }
 
@@ -207,7 +249,7 @@ impl Locks {
     pub(crate) fn revoke(&self, name: &str, thread: ThreadId) {
         self.change(name, |lock| {
             if let Some(holder) = lock.holder.take_if(|holder| holder.thread == Some(thread)) {
-                self.store.memory().take_early_lock(holder.early);
+                self.store.memory().lock_slot(holder.early).take_early_lock();
             }
         });
     }
@@ -217,8 +259,9 @@ impl Locks {
     pub(crate) fn close(&self) -> bool {
         self.is_closing.store(true, Ordering::Relaxed);
         let mut is_held_elsewhere = false;
-        for lock in self.all.lock().values_mut() {
-            lock.holder.take_if(|holder| self.store.memory().take_early_lock(holder.early));
+        for lock in self.all().values_mut() {
+            lock.holder
+                .take_if(|holder| self.store.memory().lock_slot(holder.early).take_early_lock());
             is_held_elsewhere |= lock.holder.is_some_and(|holder| holder.thread.is_none());
         }
         is_held_elsewhere
@@ -237,9 +280,8 @@ impl Locks {
     pub(super) fn usage(&self) -> Usage {
         for _ in 0..USAGE_ATTEMPTS {
             if let Some(all) = self.all.try_lock() {
-                let holders = all.values().filter_map(|lock| lock.holder);
                 return Usage {
-                    held_for: holders.map(|holder| env::since(holder.since)).max(),
+                    held_for: all.values().filter_map(|lock| self.held_for(lock)).max(),
                     waiters: all.values().map(|lock| lock.waiters.len() as u64).sum(),
                 };
             }

@@ -110,6 +110,26 @@ impl Ticket {
         is_held.then_some(ticket)
     }
 
+    /// Offers the lock of `name` to the connection that has made or confirmed `version`, if that is
+    /// still the last one. The ticket becomes the holder if the connection takes the offer.
+    pub(crate) fn offer(locks: &Arc<Locks>, name: &str, version: u64) -> Option<(Ticket, Grant)> {
+        let number = locks.next_number();
+        let ticket = Ticket { locks: locks.clone(), name: name.to_owned(), number };
+        let grant = locks.change(name, |lock| {
+            if !lock.is_idle() {
+                return None;
+            }
+            let grant = ticket.grant_in(lock, locks.store.memory().applied()).ok()?.grant;
+            (grant.head?.version == version && locks.offer(lock, number)).then_some(grant)
+        })?;
+        Some((ticket, Grant { early: number, ..grant }))
+    }
+
+    /// Whether this has the lock. Its offer ends, like any other.
+    pub(crate) fn is_holder(&self) -> bool {
+        self.locks.change(&self.name, |lock| lock.is_held_by(self.number))
+    }
+
     /// Takes one step for a request that began at `start`.
     fn advance(&self, lock: &mut Lock, patience: Patience, start: Instant) -> Position {
         if !patience.is_early && !lock.is_held_by(self.number) {
@@ -155,7 +175,7 @@ impl Ticket {
 
     /// As [`Ticket::confirm`], within [`Locks::change`].
     pub(crate) fn confirm_in(&self, lock: &Lock) -> bool {
-        self.locks.store.memory().take_early_lock(self.early_number(lock));
+        self.locks.store.memory().lock_slot(self.early_number(lock)).take_early_lock();
         lock.is_held_by(self.number)
     }
 
@@ -191,34 +211,37 @@ impl Ticket {
 
     /// Describes the lock for its holder, on a node that has `applied` the log up to that index.
     pub(crate) fn grant(&self, applied: u64) -> Result<Granted, Behind> {
+        self.locks.change(&self.name, |lock| self.grant_in(lock, applied))
+    }
+
+    /// As [`Ticket::grant`], within [`Locks::change`].
+    fn grant_in(&self, lock: &Lock, applied: u64) -> Result<Granted, Behind> {
         let store = &self.locks.store;
-        self.locks.change(&self.name, |lock| {
-            if lock.required_index() > applied {
-                return Err(Behind { index: lock.required_index() });
-            }
-            let pending = &lock.pending;
-            let head = pending.head().unwrap_or_else(|| store.state(&self.name));
-            let changes = pending.changes().filter(|change| change.state.is_some());
-            let own = pending.own().filter(|commit| commit.change.state.is_some());
-            let predecessor = match own.clone().next_back() {
-                Some(last) => Some(last.outcome.clone()),
-                None => pending.inherited.as_ref().map(|inherited| inherited.outcome.clone()),
-            };
-            let local_commits = own.map(|commit| Commit {
-                receipts: commit.receipts.clone(),
-                fence: commit.fence,
-                ..Commit::default()
-            });
-            let grant = Grant {
-                head: Some(head),
-                pending: changes.cloned().collect(),
-                early: self.early_number(lock),
-                local_commits: local_commits.collect(),
-                failed_commits: store.memory().failed_commits.load(Ordering::SeqCst),
-                queued_commits: store.memory().recent_commits.count(),
-            };
-            Ok(Granted { grant, predecessor })
-        })
+        if lock.required_index() > applied {
+            return Err(Behind { index: lock.required_index() });
+        }
+        let pending = &lock.pending;
+        let head = pending.head().unwrap_or_else(|| store.state(&self.name));
+        let changes = pending.changes().filter(|change| change.state.is_some());
+        let own = pending.own().filter(|commit| commit.change.state.is_some());
+        let predecessor = match own.clone().next_back() {
+            Some(last) => Some(last.outcome.clone()),
+            None => pending.inherited.as_ref().map(|inherited| inherited.outcome.clone()),
+        };
+        let local_commits = own.map(|commit| Commit {
+            receipts: commit.receipts.clone(),
+            fence: commit.fence,
+            ..Commit::default()
+        });
+        let grant = Grant {
+            head: Some(head),
+            pending: changes.cloned().collect(),
+            early: self.early_number(lock),
+            local_commits: local_commits.collect(),
+            failed_commits: store.memory().failed_commits.load(Ordering::SeqCst),
+            queued_commits: store.memory().recent_commits.count(),
+        };
+        Ok(Granted { grant, predecessor })
     }
 }
 
@@ -263,18 +286,51 @@ impl Patience {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use quorumlite_pages::Places;
     use quorumlite_pages::store::Store;
+    use quorumlite_pages::{OfferState, Places};
 
     use super::*;
+
+    fn locks_in(dir: &tempfile::TempDir, needs_lease: bool) -> Arc<Locks> {
+        let places = Places::load(dir.path()).unwrap();
+        let store =
+            Store::open(places, Vec::new(), Default::default(), Box::new(|_| Ok(Vec::new())));
+        Locks::new(store.unwrap().into(), needs_lease)
+    }
+
+    #[test]
+    fn an_offer_keeps_others_out_only_while_it_is_taken() {
+        let dir = tempfile::tempdir().unwrap();
+        let locks = locks_in(&dir, false);
+        let memory = locks.store.memory();
+        for state in [OfferState::Open, OfferState::Early, OfferState::Confirmed] {
+            let is_taken = state != OfferState::Open;
+            let (ticket, grant) = Ticket::offer(&locks, "main", 0).unwrap();
+            let slot = memory.lock_slot(grant.early);
+            assert!(slot.change_offer(OfferState::Open, state));
+            assert_eq!(locks.usage().held_for.is_some(), is_taken);
+
+            let other = Ticket::try_acquire(&locks, "main", false, None);
+            assert_eq!((ticket.is_holder(), other.is_some()), (is_taken, !is_taken));
+            assert_eq!(slot.offer(), None);
+            assert_eq!(slot.take_early_lock(), state == OfferState::Early);
+            assert!(Ticket::offer(&locks, "main", 0).is_none());
+        }
+        assert!(locks.all().is_empty());
+    }
+
+    #[test]
+    fn an_offer_needs_the_last_version_and_the_lease() {
+        for (version, needs_lease) in [(7, false), (0, true)] {
+            let dir = tempfile::tempdir().unwrap();
+            assert!(Ticket::offer(&locks_in(&dir, needs_lease), "main", version).is_none());
+        }
+    }
 
     #[tokio::test]
     async fn a_request_ends_if_its_early_lock_is_revoked_before_it_wakes() {
         let dir = tempfile::tempdir().unwrap();
-        let places = Places::load(dir.path()).unwrap();
-        let store =
-            Store::open(places, Vec::new(), Default::default(), Box::new(|_| Ok(Vec::new())));
-        let locks = Locks::new(store.unwrap().into(), false);
+        let locks = locks_in(&dir, false);
         let minute = Duration::from_secs(60);
         let patience =
             Patience { is_early: true, local: minute, remote: minute, round_trip: Duration::ZERO };

@@ -8,6 +8,7 @@ use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Change, Commit, Condition, Empty, Reply, Resume, State};
 use quorumlite_pages::{ChangeEncoder, Pages, Shape};
 
+use super::last_commit::{Base, LastCommit};
 use super::{Connection, Lock, Phase, Refusal};
 use crate::client::is_node_gone;
 use crate::errors::exclusive_mode;
@@ -48,7 +49,7 @@ impl Connection {
             return self.commit_speculatively(shape, numbers, read);
         }
         let base = self.snapshot.state;
-        let change = self.encode_for_any_owner(shape, &Vec::from_iter(numbers), read)?;
+        let (change, pages) = self.encode_for_any_owner(shape, &Vec::from_iter(numbers), read)?;
         let state = change.result();
         if state.checksum == base.checksum && change.chunks == 0 {
             return self.commit_unchanged_pages();
@@ -63,6 +64,7 @@ impl Connection {
             self.snapshot.end();
         }
         self.send_commit(change)?;
+        self.last_commit = pages;
         self.continue_at(state);
         if replaces_file {
             self.snapshot.close_files();
@@ -101,11 +103,11 @@ impl Connection {
         shape: Shape,
         numbers: &[u32],
         mut read: impl FnMut(u32, &mut [u8]) -> Result<()>,
-    ) -> Result<Change> {
+    ) -> Result<(Change, LastCommit)> {
         let is_owner = self.client.is_in_process();
         loop {
             let error = match self.encode(shape, numbers, &mut read) {
-                Ok(change) => return Ok(change),
+                Ok(encoded) => return Ok(encoded),
                 Err(error) => error,
             };
             if !is_owner && self.is_writing() && is_node_gone(&error) {
@@ -121,23 +123,29 @@ impl Connection {
     }
 
     /// Returns the last part of a commit, once any chunks before it are in the log. The node's next
-    /// owner then needs only that part.
+    /// owner then needs only that part. The second result has the new pages.
     fn encode(
         &mut self,
         shape: Shape,
         numbers: &[u32],
         mut read: impl FnMut(u32, &mut [u8]) -> Result<()>,
-    ) -> Result<Change> {
+    ) -> Result<(Change, LastCommit)> {
         let base = self.snapshot.state;
         let keeps_file = shape.page_size == base.page_size;
         let needs_header = keeps_file && numbers.first() == Some(&1);
         let old_header = if needs_header { self.header()? } else { [0; HEADER_BYTES] };
+        let old = Base { last_commit: &self.last_commit, snapshot: &mut self.snapshot };
+        if !old.is_in_memory(shape, numbers) {
+            self.pin_again()?;
+        }
+        let mut pages = LastCommit::default();
         let read_shared = |number, page: &mut [u8]| {
             self.cache.add(number);
             read(number, page)?;
             if number == 1 {
                 header::make_shared(page, &old_header);
             }
+            pages.add(number, page);
             Ok(())
         };
         // See `grace_time` for the fence.
@@ -147,13 +155,15 @@ impl Connection {
             let commit = new_commit(chunk, self.options, Attachment::default());
             self.client.call_unless(Call::Commit(commit), timeout, interruption).map(drop)
         };
-        let old = keeps_file.then_some(&mut self.snapshot as &mut dyn Pages);
+        let mut old = Base { last_commit: &self.last_commit, snapshot: &mut self.snapshot };
+        let old = keeps_file.then_some(&mut old as &mut dyn Pages);
         let encoder = ChangeEncoder { database: &self.name, base, shape };
         let change = encoder.encode(old, numbers.iter().copied(), read_shared, send_chunk)?;
         if change.chunks > 0 {
             self.client.call_unless(Call::AwaitChunks(Empty {}), timeout, interruption)?;
         }
-        Ok(change)
+        pages.version = change.result().version;
+        Ok((change, pages))
     }
 
     /// Waits until `change` and the attachment are acknowledged, and with them the pending commits.
@@ -161,9 +171,11 @@ impl Connection {
         self.phase = Phase::Ending;
         // The request releases it, whatever its outcome.
         self.lock = Lock::Free;
+        self.offer = None;
         let commit = new_commit(change, self.options, std::mem::take(&mut self.attachment));
         let reply = self.deliver(commit).inspect_err(|_| self.invalidate_cache())?;
         self.committed = reply.index;
+        self.note_offer(reply);
         self.note_settled();
         Ok(())
     }
@@ -203,6 +215,12 @@ impl Connection {
     pub(crate) fn commit_without_pages(&mut self) -> Result<()> {
         if !self.attachment.is_logged() {
             self.attachment.receipts.clear();
+            if self.confirm_with_offer() {
+                self.phase = Phase::Ending;
+                self.attachment = Attachment::default();
+                self.note_settled();
+                return Ok(());
+            }
         }
         self.send_commit(self.empty_change())
     }

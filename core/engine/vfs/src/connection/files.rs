@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorumlite_base::budget;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::folder::FileId;
-use quorumlite_base::host::fork;
+use quorumlite_base::host::process::Process;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Access, Empty, Open, Opened};
 use quorumlite_pages::store::MIN_REWIND_BYTES;
@@ -15,6 +15,7 @@ use super::idle::IdleState;
 use super::overlay::Overlays;
 use super::{Connection, Lock};
 use crate::client::Client;
+use crate::mount::Options;
 use crate::snapshot::Snapshot;
 
 /// The most that opening a database takes: its shared reader, the connection's own descriptor,
@@ -27,18 +28,6 @@ pub(super) struct OpenFiles {
     pub(super) memory: Arc<SharedMemory>,
     pub(super) epoch: u64,
     database: Option<FileId>,
-}
-
-/// Tells a forked child from its parent, without a system call unless there was a fork.
-pub(super) struct Process {
-    forks: u64,
-    id: u32,
-}
-
-impl Process {
-    pub(super) fn current() -> Process {
-        Process { forks: fork::count(), id: std::process::id() }
-    }
 }
 
 impl Connection {
@@ -114,6 +103,7 @@ impl Connection {
     fn attach(&mut self, open: Open) -> Result<Opened> {
         // The request releases it.
         self.lock = Lock::Free;
+        self.offer = None;
         // The process may have dropped its privileges since it has connected.
         let is_own_socket = self.client.is_connected() && !self.client.is_in_process();
         if is_own_socket && !self.client.is_guest() && self.mount.is_guest() {
@@ -139,11 +129,8 @@ impl Connection {
 
     /// In a forked child, forgets the descriptors, which belong to the parent.
     pub(super) fn leave_parent(&mut self) {
-        if self.process.forks == fork::count() {
-            return;
-        }
-        let before = std::mem::replace(&mut self.process, Process::current());
-        if before.id != self.process.id {
+        if !self.process.is_current() {
+            self.process = Process::current();
             self.client = Client::default();
             self.snapshot = Snapshot::default();
             self.overlays = Overlays::default();
@@ -169,6 +156,13 @@ impl Connection {
             Err(error) if error.code() == ErrorCode::SQLITE_BUSY => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    /// Takes the `options` of one of our own drivers. Its application has named a node and no file,
+    /// so it expects nothing of `main.db`.
+    pub(crate) fn set_driver_options(&mut self, options: Options) {
+        self.options = options;
+        self.may_be_copied &= self.mount.places.has_place(&self.name);
     }
 
     /// Ends the transaction, and has the node give the database file the commits that have come
@@ -200,7 +194,7 @@ impl Connection {
     /// Trac's `hotcopy` does. Such a command is a new process, so the first lock of each process
     /// completes the real file, which may lack the commits of other machines.
     pub(crate) fn checkpoint_at_first_lock(&mut self) {
-        if self.mount.is_first_lock(&self.name) {
+        if !self.client.is_in_process() && self.mount.is_first_lock(&self.name) {
             _ = self.call(Call::Checkpoint(false));
         }
     }

@@ -4,7 +4,8 @@
 //! To write, it takes the write lock (`write_lock.rs`), which may come with the pending commits of
 //! earlier holders (`pending.rs`), and then sends its pages to the node (`commit.rs`). Between
 //! transactions, its descriptors may be closed (`idle.rs`), and in the end the next connection may
-//! get them (`spare.rs`). On a device, a snapshot also shows the outbox (`overlay.rs`).
+//! get them (`spare.rs`). On a device, a snapshot also shows the outbox (`overlay.rs`). A commit
+//! leaves its pages (`last_commit.rs`) and perhaps the lock (`offer.rs`) to the next transaction.
 //!
 //! Invariants:
 //! - SQLite's page cache is dropped unless it holds the version that a transaction reads.
@@ -17,7 +18,9 @@
 mod commit;
 mod files;
 mod idle;
+mod last_commit;
 mod locking_mode;
+mod offer;
 mod overlay;
 mod page_cache;
 mod pending;
@@ -33,14 +36,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use quorumlite_base::error::Result;
+use quorumlite_base::host::process::Process;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Access, Empty, Grant, Reply};
 use quorumlite_pages::{Overlay, Paths, Reader, Shape};
 
 use self::commit::Attachment;
-use self::files::{OpenFiles, Process};
+use self::files::OpenFiles;
 use self::idle::IdleState;
+use self::last_commit::LastCommit;
 use self::locking_mode::LockingMode;
+use self::offer::Offer;
 use self::overlay::Overlays;
 use self::page_cache::PageCache;
 use self::reading::KnownHeader;
@@ -90,6 +96,8 @@ pub(crate) struct Connection {
     id: u64,
     /// The log index of the last commit.
     committed: u64,
+    last_commit: LastCommit,
+    offer: Option<Offer>,
     cache: PageCache,
     overlays: Overlays,
     /// With a rollback journal, every transaction reads the header.
@@ -178,6 +186,8 @@ impl Connection {
             idle: IdleState::default(),
             id: 0,
             committed: 0,
+            last_commit: LastCommit::default(),
+            offer: None,
             cache: PageCache::new(),
             overlays: Overlays::default(),
             header: None,

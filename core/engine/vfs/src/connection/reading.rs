@@ -7,6 +7,7 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{ConflictCause, Error, ErrorCode, Result};
 use quorumlite_pages::proto::request::Call;
+use quorumlite_pages::proto::{Grant, State};
 use quorumlite_pages::{Pages, Shape, SharedMemory};
 
 use super::{Connection, Phase, Pinning};
@@ -158,6 +159,11 @@ impl Connection {
             return Ok(false);
         }
 
+        if let Some(head) = grant.as_ref().and_then(|grant| self.own_head(grant)) {
+            self.snapshot.assume(head);
+            return Ok(self.has_current_files());
+        }
+
         let pending_writes = self.files.as_ref().and_then(|files| files.memory.pending_writes());
         let is_lazy = self.pinning == Pinning::Lazy;
         if is_lazy {
@@ -173,6 +179,17 @@ impl Connection {
             return Ok(false);
         }
         Ok(grant.is_none_or(|grant| self.snapshot.overlay(grant)))
+    }
+
+    /// The head of `grant`, if a transaction can begin there without looking at the files. Single
+    /// writes often need only the pages of their last commit. If they lose the lock and then need
+    /// another page, they run again.
+    fn own_head(&self, grant: &Grant) -> Option<State> {
+        let is_possible =
+            self.runs_single_writes && self.snapshot.has_files() && grant.pending.is_empty();
+        grant
+            .head
+            .filter(|head| is_possible && head.exists() && head.version == self.last_commit.version)
     }
 
     /// Waits until the files have what a read at `consistency` must include.
@@ -241,6 +258,9 @@ impl Connection {
         {
             return Ok(known.header);
         }
+        if let Some(header) = self.last_commit.header(version) {
+            return Ok(header);
+        }
         let mut header = [0; HEADER_BYTES];
         if self.exists() {
             let mut page = vec![0; self.shape().page_size as usize];
@@ -284,6 +304,9 @@ impl Connection {
         let state = self.snapshot.state;
         let begun = self.snapshot.begin(self.id, false);
         if self.snapshot.state.version == self.version {
+            if self.is_writing() {
+                self.snapshot.keep_pages();
+            }
             return Ok(());
         }
         self.snapshot.end();

@@ -71,7 +71,10 @@ impl Connection {
         let Lock::Early(number) = self.lock else { return false };
         // A guest has the node confirm it.
         let memory = self.files.as_ref().map(|files| &files.memory);
-        memory.is_some_and(|memory| memory.is_writable() && memory.take_early_lock(number))
+        let memory = memory.filter(|memory| memory.is_writable());
+        // In this order, because the node may turn an offer into an early lock meanwhile.
+        self.confirm_offer()
+            || memory.is_some_and(|memory| memory.lock_slot(number).take_early_lock())
     }
 
     /// Returns `None` if the busy handler gives up, unless the lock is busy because of an outage.
@@ -108,8 +111,14 @@ impl Connection {
 
     fn request_lock(&mut self, request: proto::Lock, timeout: Duration) -> Result<Reply> {
         self.lock = Lock::Free;
-        let interruption = self.interruption.as_ref();
-        let reply = self.client.call_unless(Call::Lock(request), timeout, interruption)?;
+        let reply = match self.take_offer(request.is_early) {
+            Some(grant) => Reply { grant: Some(grant), ..Reply::default() },
+            None => {
+                self.offer = None;
+                let interruption = self.interruption.as_ref();
+                self.client.call_unless(Call::Lock(request), timeout, interruption)?
+            }
+        };
         self.lock = reply.grant.as_ref().map_or(Lock::Free, |grant| Lock::Early(grant.early));
         self.grant = reply.grant.clone().unwrap_or_default();
         Ok(reply)
@@ -140,8 +149,8 @@ impl Connection {
 
     pub(super) fn unlock(&mut self) {
         self.grant = Grant::default();
-        if self.lock != Lock::Free {
-            self.lock = Lock::Free;
+        let had_lock = std::mem::replace(&mut self.lock, Lock::Free) != Lock::Free;
+        if had_lock && !self.return_offer() {
             self.client.notify(Call::Unlock(Empty {}));
         }
     }

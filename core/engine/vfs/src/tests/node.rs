@@ -11,7 +11,7 @@ use quorumlite_base::read_lease::ReadLease;
 use quorumlite_pages::proto::request::Call;
 use quorumlite_pages::proto::{Change, Commit, Grant, Lock, Reply, Request, State};
 use quorumlite_pages::store::{Found, LogIndexes, Store};
-use quorumlite_pages::{MAIN, Places, resolve};
+use quorumlite_pages::{MAIN, OfferState, Places, resolve};
 use rusqlite::{Connection, OpenFlags};
 use tempfile::TempDir;
 
@@ -70,6 +70,10 @@ struct Server {
     log: Arc<Mutex<Vec<Vec<Change>>>>,
     /// The link that has the write lock.
     holder: Option<usize>,
+    /// Each commit is answered with an offer of the lock.
+    makes_offers: bool,
+    /// The link to which the lock is offered.
+    offered_to: Option<usize>,
     links: usize,
     next_fate: Fate,
     /// A commit that is not in the log yet, and whether it will get there.
@@ -136,6 +140,19 @@ impl Node {
         self.server().store.memory().read_lease.renew(0, expiry);
     }
 
+    pub(super) fn make_offers(&self) {
+        self.server().makes_offers = true;
+    }
+
+    /// Logs an entry that changes no page, such as the release of a fence.
+    pub(super) fn log_other_entry(&self) {
+        let server = self.server();
+        let index = server.store.applied() + 1;
+        server.log.lock().unwrap().push(Vec::new());
+        server.store.apply(&[], index);
+        server.store.memory().read_lease.require(index);
+    }
+
     pub(super) fn is_locked(&self) -> bool {
         self.server().holder.is_some()
     }
@@ -175,6 +192,8 @@ impl Server {
             store: Store::open(places, Vec::new(), LogIndexes::default(), Box::new(read)).unwrap(),
             log,
             holder: None,
+            makes_offers: false,
+            offered_to: None,
             links: 0,
             next_fate: Fate::Applied,
             pending: None,
@@ -184,6 +203,7 @@ impl Server {
 
     /// Returns `None` if there is no reply.
     fn answer(&mut self, link: usize, call: Call) -> Result<Option<Reply>> {
+        self.end_offer();
         let mut reply = Reply::default();
         match call {
             Call::Open(open) => {
@@ -215,17 +235,37 @@ impl Server {
         }
         let early = if lock.is_early { link as u64 } else { 0 };
         if lock.is_early {
-            self.store.memory().add_early_lock(early);
+            self.store.memory().lock_slot(early).add_early_lock();
         }
         let pending = Vec::from_iter(self.pending.iter().map(|(change, _)| change.clone()));
         let head = pending.last().map_or(self.store.state(MAIN), Change::result);
         Some(Grant { head: Some(head), pending, early, ..Grant::default() })
     }
 
+    /// Adds an offer to the `reply` to a commit, if the lock is free.
+    fn offer(&mut self, link: usize, reply: Reply) -> Reply {
+        if !self.makes_offers || self.holder.is_some() {
+            return reply;
+        }
+        assert!(self.store.memory().lock_slot(link as u64).add_offer());
+        self.offered_to = Some(link);
+        let head = Some(self.store.state(MAIN));
+        let grant = Some(Grant { head, early: link as u64, ..Grant::default() });
+        Reply { grant, checked_index: Some(self.store.applied()), ..reply }
+    }
+
+    fn end_offer(&mut self) {
+        if let Some(link) = self.offered_to.take()
+            && self.store.memory().lock_slot(link as u64).end_offer() != Some(OfferState::Open)
+        {
+            self.holder = Some(link);
+        }
+    }
+
     fn unlock(&mut self, link: usize) {
         if self.holder == Some(link) {
             self.holder = None;
-            self.store.memory().take_early_lock(link as u64);
+            self.store.memory().lock_slot(link as u64).take_early_lock();
         }
     }
 
@@ -241,7 +281,7 @@ impl Server {
         self.decide_pending()?;
         assert_eq!(change.base_version, self.store.state(MAIN).version);
         match std::mem::take(&mut self.next_fate) {
-            Fate::Applied => Ok(Some(self.append(change))),
+            Fate::Applied => Ok(Some(self.offer(link, self.append(change)))),
             Fate::Refused => Err(refusal()),
             Fate::Unanswered => {
                 self.append(change);

@@ -43,6 +43,36 @@ fn writes_stay_private_until_they_are_sent_as_one_commit() {
 }
 
 #[test]
+fn a_commit_is_not_encoded_on_pages_that_another_has_changed_since() {
+    in_each_mode(|node| {
+        let (writer, other) = (node.connect(), node.connect());
+        writer.execute_batch("UPDATE t SET n = 5").unwrap();
+        other.execute_batch("UPDATE t SET n = 6").unwrap();
+        writer.execute_batch("UPDATE t SET n = 5").unwrap();
+        assert_eq!(node.stored("SELECT n FROM t"), 5);
+
+        node.set_next_fate(Fate::Refused);
+        assert_eq!(failure(&writer, "UPDATE t SET n = 7"), ffi::SQLITE_IOERR_WRITE);
+        writer.execute_batch("UPDATE t SET n = 7").unwrap();
+        assert_eq!(node.stored("SELECT n FROM t"), 7);
+    });
+}
+
+#[test]
+fn single_writes_get_the_pages_that_their_last_commit_lacks() {
+    in_each_mode(|node| {
+        let writer = node.connect();
+        native(&writer).set_runs_single_writes();
+        for table in ["t", "t", "other", "t", "other"] {
+            writer.execute_batch(&format!("UPDATE {table} SET n = n + 1")).unwrap();
+        }
+        writer.execute_batch(&insert_rows(50)).unwrap();
+        writer.execute_batch("DELETE FROM t WHERE data NOTNULL; VACUUM").unwrap();
+        assert_eq!(node.stored("SELECT 10 * t.n + other.n FROM t, other"), 32);
+    });
+}
+
+#[test]
 fn a_rollback_sends_nothing_even_after_a_spill() {
     in_each_mode(|node| {
         let writer = node.connect();
