@@ -274,3 +274,36 @@ async fn rqlite_defaults_accept_a_schema_from_rqlite() {
     assert_eq!(count(&node, "SELECT count(*) FROM child, strings").await, 1);
     node.close().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_has_the_commits_that_are_only_in_the_wal_of_its_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = file(dir.path(), "app.db", "PRAGMA journal_mode = WAL; CREATE TABLE t(a)");
+    let node = Node::open(Config::new(dir.path().join("node"))).await.unwrap();
+    node.load(&path, LoadOptions::default()).await.unwrap();
+    assert_eq!(count(&node, "SELECT count(*) FROM t").await, 0);
+
+    let writer = Connection::open(&path).unwrap();
+    writer.execute_batch("INSERT INTO t VALUES (zeroblob(100000))").unwrap();
+    node.load(&path, LoadOptions::default()).await.unwrap();
+    assert_eq!(count(&node, "SELECT length(a) FROM t").await, 100_000);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_connections_follow_a_load_whose_file_has_the_same_schema_version() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path().join("node"))).await.unwrap();
+    node.execute("CREATE TABLE old(a)", ()).await.unwrap();
+    let version = count(&node, "PRAGMA schema_version").await;
+    let mode = async || query(&node, "PRAGMA journal_mode", Consistency::Linearizable).await;
+    let mode_before = mode().await.unwrap();
+    assert_eq!(count(&node, "SELECT count(*) FROM old").await, 0);
+
+    let content = format!("CREATE TABLE new AS SELECT 7 AS b; PRAGMA schema_version = {version}");
+    node.load(file(dir.path(), "new.db", &content), LoadOptions::default()).await.unwrap();
+    assert!(query(&node, "SELECT count(*) FROM old", Consistency::Linearizable).await.is_err());
+    assert_eq!(count(&node, "SELECT b FROM new").await, 7);
+    assert_eq!(mode().await.unwrap().values(), mode_before.values());
+    node.close().await.unwrap();
+}
