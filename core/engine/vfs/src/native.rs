@@ -139,15 +139,16 @@ impl Native {
         }
     }
 
-    /// Makes the next transaction delay the lock on its snapshot until it needs a page that SQLite
-    /// has not cached, which saves most reads two system calls. [`Native::end_lazily`] must follow.
+    /// Makes the next transaction delay the lock on its snapshot until it has read many pages that
+    /// SQLite has not cached, which saves most reads two system calls. [`Native::end_lazily`] must
+    /// follow.
     pub fn begin_lazily(&mut self) {
         self.connection().pinning = Pinning::Lazy;
     }
 
-    /// Returns false if a commit came before that lock. The result of the statement is then invalid
-    /// even if it has succeeded: `PRAGMA integrity_check`, for example, reports pages that it could
-    /// not read as damaged.
+    /// Returns false if it needed a page after a commit, and had no lock yet. The result of the
+    /// statement is then invalid even if it has succeeded: `PRAGMA integrity_check`, for example,
+    /// reports pages that it could not read as damaged.
     pub fn end_lazily(&mut self) -> bool {
         let pinning = std::mem::replace(&mut self.connection().pinning, Pinning::Eager);
         pinning != Pinning::TooLate

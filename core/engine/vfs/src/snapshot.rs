@@ -7,6 +7,8 @@ use quorumlite_pages::proto::{Change, Grant, State};
 use quorumlite_pages::{Error, Pages, Position, Reader, Result, Shape};
 
 const MAX_KEPT_BYTES: usize = 128 << 10;
+/// A lazy snapshot is pinned after this many pages, so that a commit cannot waste a long query.
+const MAX_UNPINNED_READS: u32 = 32;
 
 /// A snapshot of the real files. For the holder of the write lock, it also has the **pending**
 /// commits of earlier holders, which are not in the files yet and may still fail.
@@ -16,6 +18,8 @@ pub(crate) struct Snapshot {
     files: Option<Box<Readers>>,
     /// The reader holds a read mark, if there is a database.
     is_pinned: bool,
+    /// How many more pages a lazy snapshot may read without that mark.
+    unpinned_reads_left: u32,
     pending: Vec<Change>,
     /// Whether the pending commits are known to have succeeded.
     pub(crate) is_settled: bool,
@@ -75,11 +79,12 @@ impl Snapshot {
     }
 
     /// Takes the last commit in the files of the database `id`, and pins it. If it `is_lazy` and
-    /// that commit was also the previous snapshot, the caller must begin again before it reads a
-    /// page.
+    /// that commit was also the previous snapshot, it is not pinned. The caller must then begin
+    /// again for a page that [`Snapshot::read_unpinned`] does not provide.
     pub(crate) fn begin(&mut self, id: u64, is_lazy: bool) -> Result<()> {
         self.pending.clear();
         self.state = State::default();
+        self.unpinned_reads_left = 0;
         self.kept = None;
         let Some(Readers { own: reader, .. }) = self.files.as_deref_mut() else {
             self.is_pinned = true;
@@ -93,7 +98,17 @@ impl Snapshot {
         let Shape { page_size, page_count } = reader.shape();
         self.state = State { id, version, checksum, index, page_size, page_count };
         self.is_pinned = unchanged.is_none();
+        if !self.is_pinned {
+            self.unpinned_reads_left = MAX_UNPINNED_READS;
+        }
         Ok(())
+    }
+
+    /// Fills `page` for a lazy snapshot. Returns false if that must be pinned first.
+    pub(crate) fn read_unpinned(&mut self, number: u32, page: &mut [u8]) -> bool {
+        let Some(left) = self.unpinned_reads_left.checked_sub(1) else { return false };
+        self.unpinned_reads_left = left;
+        self.files.as_mut().is_some_and(|files| files.own.read_if_unchanged(number, page))
     }
 
     /// Takes `state`, which the files have, without pinning it. As after a lazy
@@ -110,6 +125,7 @@ impl Snapshot {
     }
 
     pub(crate) fn end(&mut self) {
+        self.unpinned_reads_left = 0;
         self.kept = None;
         if self.is_pinned
             && let Some(Readers { own: reader, .. }) = self.files.as_deref_mut()

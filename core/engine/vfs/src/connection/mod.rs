@@ -144,7 +144,7 @@ enum Lock {
 pub(crate) enum Pinning {
     /// When it begins.
     Eager,
-    /// The next transaction does so only when it needs a page that SQLite has not cached.
+    /// The next transaction does so only after it has read many pages that SQLite has not cached.
     Lazy,
     /// A commit came before the lock, so that the snapshot is lost. Later ones are eager.
     TooLate,

@@ -279,6 +279,9 @@ impl Connection {
         if self.snapshot.is_unsettled(number) {
             self.allow_pending_page()?;
         }
+        if self.snapshot.read_unpinned(number, page) {
+            return Ok(());
+        }
         self.pin_again()?;
         match self.snapshot.read(number, page) {
             // The node fetches the page from another one. The transaction continues if nobody has
