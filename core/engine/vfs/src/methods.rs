@@ -484,9 +484,15 @@ unsafe extern "C" fn sector_size(_: *mut sqlite3_file) -> c_int {
     512
 }
 
-/// With these, SQLite neither pads its WAL nor syncs between its writes.
-unsafe extern "C" fn device_characteristics(_: *mut sqlite3_file) -> c_int {
-    ffi::SQLITE_IOCAP_POWERSAFE_OVERWRITE
+/// With these, SQLite neither pads its WAL nor syncs between its writes. It asks again for each
+/// overflow page, and with `SUBPAGE_READ` reads that straight into the value.
+unsafe extern "C" fn device_characteristics(handle: *mut sqlite3_file) -> c_int {
+    // SAFETY: see the top of the file.
+    let database = unsafe { Handle::database(handle) };
+    let skips_cache = database.is_some_and(|(database, _)| database.reads_in_bulk());
+    let reading = if skips_cache { ffi::SQLITE_IOCAP_SUBPAGE_READ } else { 0 };
+    reading
+        | ffi::SQLITE_IOCAP_POWERSAFE_OVERWRITE
         | ffi::SQLITE_IOCAP_SEQUENTIAL
         | ffi::SQLITE_IOCAP_SAFE_APPEND
 }

@@ -29,6 +29,9 @@ use crate::prediction::Prediction;
 use crate::private_wal::PrivateWal;
 use crate::spool::Spool;
 
+/// See [`DatabaseFile::reads_in_bulk`].
+const BULK_BYTES: u64 = 1 << 20;
+
 /// The error is a result code of SQLite, other than `SQLITE_OK`.
 pub(crate) type Status<T = ()> = Result<T, c_int>;
 
@@ -54,6 +57,8 @@ pub(crate) struct DatabaseFile {
     header: OwnFields,
 
     read_phase: ReadPhase,
+    /// How much the read transaction has not found in SQLite's cache.
+    read_bytes: u64,
     prediction: Prediction,
     commit_phase: CommitPhase,
     /// What `SQLITE_FCNTL_COMMIT_PHASETWO` reports, because SQLite ignores errors from unlocking.
@@ -102,6 +107,7 @@ impl DatabaseFile {
             is_immutable,
             header: OwnFields { shows_wal: true, change_counter: 0 },
             read_phase: ReadPhase::Idle,
+            read_bytes: 0,
             prediction: Prediction::default(),
             commit_phase: CommitPhase::NotBegun,
             outcome: Ok(()),
@@ -126,11 +132,18 @@ impl DatabaseFile {
         } else {
             self.require_snapshot()?;
             self.read_snapshot(offset, buffer)?;
+            self.read_bytes += buffer.len() as u64;
         }
         if offset + buffer.len() as u64 > self.size() {
             return Err(ffi::SQLITE_IOERR_SHORT_READ);
         }
         Ok(())
+    }
+
+    /// Whether the transaction has read so much that further large values should stay out of
+    /// SQLite's cache, where they would cost a copy and displace other pages.
+    pub(crate) fn reads_in_bulk(&self) -> bool {
+        self.read_bytes > BULK_BYTES
     }
 
     /// Reads what SQLite has written itself, and the snapshot where it has not.
@@ -227,6 +240,7 @@ impl DatabaseFile {
         }
         self.prediction.learn(false);
         self.read_phase = ReadPhase::Idle;
+        self.read_bytes = 0;
         self.connection.end_read();
         self.connection.become_idle();
         self.dirty.clear();
