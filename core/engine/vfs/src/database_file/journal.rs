@@ -22,7 +22,7 @@ impl DatabaseFile {
                 ffi::SQLITE_LOCK_SHARED if self.header.shows_wal && self.connection.exists() => {
                     self.begin_read(Prediction::default())?;
                 }
-                ffi::SQLITE_LOCK_SHARED => _ = self.begin_read(caller.predict())?,
+                ffi::SQLITE_LOCK_SHARED => _ = self.begin_read(self.predict(caller))?,
                 ffi::SQLITE_LOCK_RESERVED => self.begin_write(caller)?,
                 _ => {}
             }

@@ -216,6 +216,11 @@ impl DatabaseFile {
         self.begin_read(Prediction::default()).map(drop)
     }
 
+    /// A speculative transaction takes no lock, so it can skip the search for its statement.
+    fn predict(&self, caller: &impl Caller) -> Prediction {
+        if self.connection.is_speculative { Prediction::default() } else { caller.predict() }
+    }
+
     /// Returns whether SQLite must drop its cache.
     fn begin_read(&mut self, prediction: Prediction) -> Status<bool> {
         let begun = self.connection.begin_read(&prediction);

@@ -103,7 +103,7 @@ impl DatabaseFile {
             self.read_phase = ReadPhase::Reading;
             return Ok(());
         }
-        let is_stale = self.begin_read(caller.predict())?;
+        let is_stale = self.begin_read(self.predict(caller))?;
         if is_stale {
             self.read_phase = ReadPhase::Relocking;
             if let Some(wal) = &mut self.wal {
