@@ -380,8 +380,13 @@ impl Leadership {
         Some((leader, term))
     }
 
-    /// Starts an election without waiting for the election timeout.
+    /// Makes the only voter the leader, without waiting for the election timeout.
     pub async fn elect(&self) -> Result<()> {
+        // Raft may have begun by itself, and another election would sync another vote.
+        let state = self.raft.with_raft_state(|state| state.server_state).await;
+        if state.is_ok_and(|state| state == ServerState::Candidate) {
+            return Ok(());
+        }
         self.raft.trigger().elect(false).await.map_err(|e| self.raft.stopped(&e))
     }
 
