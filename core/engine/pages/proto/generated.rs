@@ -336,6 +336,9 @@ pub struct Commit {
     /// This only confirms the version of a transaction that goes on, and keeps its write lock.
     #[prost(bool, tag = "8")]
     pub continues: bool,
+    /// The node may do a `write_through` before it answers, and so save that request.
+    #[prost(bool, tag = "9")]
+    pub writes_through: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Resume {
@@ -419,6 +422,9 @@ pub struct Reply {
     /// missing if only the node may confirm a transaction.
     #[prost(uint64, optional, tag = "22")]
     pub checked_index: ::core::option::Option<u64>,
+    /// See `Commit.writes_through`.
+    #[prost(bool, tag = "23")]
+    pub is_written_through: bool,
     /// The paths of the rejected files.
     #[prost(string, repeated, tag = "40")]
     pub rejected: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,

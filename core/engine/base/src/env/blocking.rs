@@ -19,7 +19,8 @@ pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Rece
     let (result, receiver) = channel();
     start(Box::new(move || {
         let _standard = StandardFloats::new();
-        drop(result.send(work()));
+        let value = work();
+        super::run_woken(|| drop(result.send(value)));
     }));
     receiver
 }

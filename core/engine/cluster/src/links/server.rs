@@ -84,16 +84,7 @@ impl LinkServer {
                 self.lock = None;
                 return None;
             }
-            Some(Call::Commit(commit)) => {
-                let commit = self.with_permissions(commit);
-                let version = commit.change.as_ref().map_or(0, version_after);
-                let fence = commit.fence;
-                let committed = self.commit(node, commit, timeout).await;
-                committed.map(|index| Reply {
-                    index,
-                    ..self.offer(node, version, fence).unwrap_or_default()
-                })
-            }
+            Some(Call::Commit(commit)) => self.answer_commit(node, commit, timeout).await,
             Some(Call::IsLockWanted(_)) => {
                 let is_lock_wanted = self.lock.as_ref().is_some_and(Ticket::is_wanted);
                 Ok(Reply { is_lock_wanted, ..Reply::default() })
@@ -116,9 +107,31 @@ impl LinkServer {
         Some(reply.unwrap_or_else(failed))
     }
 
+    /// Commits, and spares a connection in another process the requests that would follow.
+    async fn answer_commit(
+        &mut self,
+        node: &Links,
+        commit: Commit,
+        timeout: Duration,
+    ) -> Result<Reply> {
+        let commit = self.with_permissions(commit);
+        let version = commit.change.as_ref().map_or(0, version_after);
+        let Commit { fence, writes_through, .. } = commit;
+        let index = self.commit(node, commit, timeout).await?;
+        if self.thread.is_some() {
+            return Ok(Reply { index, ..Reply::default() });
+        }
+        let is_written_through = writes_through && {
+            let written = node.stop.run_until_cancelled(self.write_through(node));
+            matches!(Box::pin(written).await, Some(Ok(())))
+        };
+        let offer = self.offer(node, version, fence).unwrap_or_default();
+        Ok(Reply { index, is_written_through, ..offer })
+    }
+
     /// Offers the lock for the next transaction, after one with `fence` has ended at `version`.
     fn offer(&mut self, node: &Links, version: u64, fence: Option<Fence>) -> Option<Reply> {
-        if self.thread.is_some() || self.lock.is_some() || !node.grants_locks_at_once() {
+        if self.lock.is_some() || !node.grants_locks_at_once() {
             return None;
         }
         let consensus = &node.replica.consensus;

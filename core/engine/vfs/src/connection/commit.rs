@@ -25,6 +25,8 @@ pub(crate) struct Attachment {
     pub(crate) is_required: bool,
     /// Without pages or anything else for the log, the commit needs no confirmation.
     pub(crate) counts_as_read: bool,
+    /// See `Commit.writes_through`.
+    pub(crate) writes_through: bool,
 }
 
 impl Attachment {
@@ -175,6 +177,7 @@ impl Connection {
         let commit = new_commit(change, self.options, std::mem::take(&mut self.attachment));
         let reply = self.deliver(commit).inspect_err(|_| self.invalidate_cache())?;
         self.committed = reply.index;
+        self.is_written_through = reply.is_written_through;
         self.note_offer(reply);
         self.note_settled();
         Ok(())
@@ -278,5 +281,6 @@ fn new_commit(change: Change, options: Options, attachment: Attachment) -> Commi
         id: if needs_id { env::random::u64().unwrap_or(0) } else { 0 },
         is_linearizable: options.consistency == Consistency::Linearizable,
         continues: false,
+        writes_through: attachment.writes_through,
     }
 }

@@ -168,7 +168,8 @@ impl Connection {
     /// Ends the transaction, and has the node give the database file the commits that have come
     /// meanwhile. Those are its own, or ones that its snapshot has kept out of that file.
     pub(crate) fn end_read_and_write_through(&mut self) {
-        let is_outdated = self.snapshot.is_outdated();
+        let is_done = std::mem::take(&mut self.is_written_through) && !self.snapshot.is_pinned();
+        let is_outdated = !is_done && self.snapshot.is_outdated();
         self.end_read();
         if is_outdated {
             self.write_through();

@@ -115,6 +115,8 @@ pub(crate) struct Connection {
     /// What came with the write lock. The node's next owner needs it to finish the commit.
     grant: Grant,
     pub(crate) attachment: Attachment,
+    /// The node has written its commit through to the database file.
+    is_written_through: bool,
 
     /// Last, so that its lock is released after everything else.
     locking_mode: LockingMode,
@@ -199,6 +201,7 @@ impl Connection {
             lock: Lock::Free,
             grant: Grant::default(),
             attachment: Attachment::default(),
+            is_written_through: false,
             locking_mode: LockingMode::default(),
         }
     }

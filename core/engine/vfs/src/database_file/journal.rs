@@ -91,7 +91,10 @@ impl DatabaseFile {
             self.dirty.read_written(u64::from(number - 1) * u64::from(shape.page_size), page)
         };
         self.commit_phase = CommitPhase::Attempted;
-        let committed = self.connection.commit(shape, numbers, read, caller.keeps_reading());
+        let keeps_reading = caller.keeps_reading();
+        // A snapshot that stays would keep the commit out of the file.
+        self.connection.attachment.writes_through = self.connection.may_be_copied && !keeps_reading;
+        let committed = self.connection.commit(shape, numbers, read, keeps_reading);
         self.check(committed, ffi::SQLITE_IOERR_WRITE)?;
         self.header = fields;
         Ok(())
