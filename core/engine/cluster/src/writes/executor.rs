@@ -15,7 +15,7 @@ use quorumlite_pages::{MAIN, check_name, names};
 use quorumlite_sqlite::PerDatabase;
 use quorumlite_sqlite::timed_out;
 use quorumlite_system::CommandResult;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_util::task::TaskTracker;
 
 use super::limits::Limits;
@@ -222,14 +222,12 @@ impl Executor {
             Ok(descriptors) => descriptors,
             Err(error) => return Ok(Answer { failure: Some(error), ..Answer::default() }),
         };
-        let units = writes.iter().map(|write| write.bytes / UNIT + 1).sum::<usize>().min(CAPACITY);
-        let units = if is_copy { 0 } else { units };
-        let capacity = self.capacity.get(database, || Semaphore::new(CAPACITY));
-        let permit = capacity.acquire_many_owned(units as u32).await;
-        let permit = permit.map_err(|_| Error::closed())?;
-        let (reply, mut answer) = oneshot::channel();
         let is_small = matches!(&*writes, [only] if only.bytes <= MAX_SEATED_BYTES);
         let blocks_until = blocks_until.filter(|_| is_small);
+        // A thread has only one such write at a time, which limits their memory.
+        let is_exempt = is_copy || blocks_until.is_some();
+        let permit = if is_exempt { None } else { Some(self.reserve(database, &writes).await?) };
+        let (reply, mut answer) = oneshot::channel();
         let mut job = Job::new(writes, deadline, reply, permit, blocks_until.is_some());
         // If the database has a thread, there are other writers with whom to share a commit.
         let has_thread = || self.queues.lock().contains_key(database);
@@ -258,6 +256,13 @@ impl Executor {
             }
         };
         answered.map_err(|_| Error::closed().with_effect(Effect::Unknown))
+    }
+
+    /// Waits until the queue of `database` has room for `writes`.
+    async fn reserve(&self, database: &str, writes: &[Identified]) -> Result<OwnedSemaphorePermit> {
+        let units = writes.iter().map(|write| write.bytes / UNIT + 1).sum::<usize>().min(CAPACITY);
+        let capacity = self.capacity.get(database, || Semaphore::new(CAPACITY));
+        capacity.acquire_many_owned(units as u32).await.map_err(|_| Error::closed())
     }
 
     fn push(self: &Arc<Self>, database: &str, job: Job) -> Result<Arc<Queue>> {

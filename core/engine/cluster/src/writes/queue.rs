@@ -85,7 +85,7 @@ pub(super) struct Job {
     /// The size of its results.
     bytes: usize,
     reply: oneshot::Sender<Answer>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<OwnedSemaphorePermit>,
     /// Its caller could run it on its own thread.
     is_synchronous: bool,
 }
@@ -165,7 +165,7 @@ impl Job {
         writes: Arc<[Identified]>,
         deadline: Instant,
         reply: oneshot::Sender<Answer>,
-        permit: OwnedSemaphorePermit,
+        permit: Option<OwnedSemaphorePermit>,
         is_synchronous: bool,
     ) -> Job {
         Job {
@@ -547,7 +547,6 @@ mod tests {
     use quorumlite_base::statement::{ExecuteResult, Rows};
     use quorumlite_base::value::Value;
     use quorumlite_system::proto::{Device, Receipt};
-    use tokio::sync::Semaphore;
 
     use super::*;
 
@@ -559,8 +558,7 @@ mod tests {
         let writes =
             (0..count).map(|_| Identified::new(receipt.clone(), Arc::new([]), Vec::new(), false));
         let (reply, answer) = oneshot::channel();
-        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
-        queue.push(Job::new(writes.collect(), env::now() + env::FOREVER, reply, permit, false));
+        queue.push(Job::new(writes.collect(), env::now() + env::FOREVER, reply, None, false));
         answer
     }
 
