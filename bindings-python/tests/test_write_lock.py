@@ -92,6 +92,27 @@ def test_threads_read_through_a_function(node: quorumlite.Node, connect: Connect
     assert values(node) == list(range(81))
 
 
+def test_a_single_write_may_repair_rows_that_were_stored_without_foreign_keys(
+    node: quorumlite.Node, connect: Connect
+) -> None:
+    node.execute("CREATE TABLE child(parent REFERENCES t DEFERRABLE INITIALLY DEFERRED)")
+    with connect() as connection:
+        connection.execute("PRAGMA foreign_keys = OFF")
+        connection.execute("INSERT INTO child VALUES (1), (1), (2), (2)")
+    # SQLite counts one violation, and then three repairs.
+    child, parent = "INSERT INTO child VALUES (?)", "INSERT INTO t(rowid) VALUES (?)"
+    node.execute_batch([(child, [1]), (parent, [1])])
+    node.execute(
+        "CREATE TRIGGER repair AFTER INSERT ON child WHEN new.parent = 2 BEGIN "
+        "INSERT INTO t(rowid) VALUES (2); END"
+    )
+    writes = [node.enqueue(child, [2]), node.enqueue(child, [3])]
+    writes[0].wait()
+    with pytest.raises(quorumlite.IntegrityError):
+        writes[1].wait()
+    assert len(node.query("SELECT * FROM child")) == 6
+
+
 def test_a_deferred_violation_fails_only_its_transaction(
     node: quorumlite.Node, connect: Connect
 ) -> None:
