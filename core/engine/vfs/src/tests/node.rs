@@ -203,7 +203,9 @@ impl Server {
 
     /// Returns `None` if there is no reply.
     fn answer(&mut self, link: usize, call: Call) -> Result<Option<Reply>> {
-        self.end_offer();
+        if !matches!(call, Call::Refresh(_)) {
+            self.end_offer();
+        }
         let mut reply = Reply::default();
         match call {
             Call::Open(open) => {
