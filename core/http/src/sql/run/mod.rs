@@ -95,6 +95,10 @@ impl Run {
                 Box::pin(self.begin_snapshot()).await;
             }
             self.run_list(plan.steps.into()).await;
+            if let Some(snapshot) = self.snapshot.take() {
+                // This returns its connection to the pool before the client's next request.
+                Box::pin(snapshot.rollback()).await;
+            }
             if self.options.raft_index && self.options.level == Consistency::Linearizable && !writes
             {
                 self.index = self.database.node().status().map_or(0, |status| status.applied_index);
