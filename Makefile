@@ -26,6 +26,7 @@ CONSOLE_TOOLS := $(CONSOLE)/node_modules/.package-lock.json
 PYTHON_FOLDERS := bindings-python core/tool/tests docs/site examples/demo examples/mixed examples/python tests tools
 # The sources that pass strict mypy. Add each new one.
 TYPED_PYTHON := $(addprefix python/quorumlite/,_rebuild.py _async/sql.py _tasks.py django/schema.py)
+TYPED_PYTHON += $(addprefix ../,$(wildcard tests/benchmarks/features/*.py tests/benchmarks/features/python/*.py))
 
 library = $(TARGET)/debug/lib$(1).$(if $(filter Darwin,$(shell uname)),dylib,so)
 sources = $(shell find $(1) -name __pycache__ -prune -o -type f -print)
