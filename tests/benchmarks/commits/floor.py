@@ -18,6 +18,14 @@ WAL_FRAME = bytes(4120)
 CAPACITY = 1000
 
 
+def timed(count, operation):
+    """The seconds for one of `count` operations."""
+    began = time.perf_counter()
+    for _ in range(count):
+        operation()
+    return (time.perf_counter() - began) / count
+
+
 class Disk:
     def __init__(self, folder):
         self.log = tempfile.TemporaryFile(dir=folder, buffering=0)  # noqa: SIM115
@@ -34,6 +42,10 @@ class Disk:
 
     def apply(self):
         os.pwrite(self.wal.fileno(), WAL_FRAME, self.count * len(WAL_FRAME))
+
+    def measure(self, count):
+        """The seconds for one entry's write and sync."""
+        return timed(count, self.store)
 
 
 def start(serve, *arguments):
@@ -91,7 +103,4 @@ class Floor:
 
     def measure(self, count):
         """The seconds for one commit."""
-        began = time.perf_counter()
-        for _ in range(count):
-            self.commit()
-        return (time.perf_counter() - began) / count
+        return timed(count, self.commit)

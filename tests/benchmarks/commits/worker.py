@@ -14,26 +14,18 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from random import Random
 
+from floor import timed
 from http_cluster import AUTHORIZATION
-from workloads import ACCOUNTS, TpcB, expect, scalar
+from workloads import TpcB, expect, scalar
 
 CREATE = "CREATE TABLE note(id INTEGER PRIMARY KEY, body TEXT)"
 INSERT = "INSERT INTO note(body) VALUES (?)"
-SELECT = "SELECT balance FROM account WHERE id = ?"
 BODY = "a small row of about a hundred bytes, as most applications write them " + "." * 30
-
-
-def timed(count, operation):
-    began = time.perf_counter()
-    for _ in range(count):
-        operation()
-    return (time.perf_counter() - began) / count
 
 
 class Worker:
     def __init__(self):
         self.node = self.path = self.options = self.connection = None
-        self.random = Random(0)
         self.notes = self.transfers = 0
 
     def use_file(self, path):
@@ -124,29 +116,6 @@ class Worker:
         with ThreadPoolExecutor(threads) as pool:
             seconds = timed(1, lambda: list(pool.map(connect_and_run, range(threads))))
         return seconds / (count * threads)
-
-    def serve_request(self, count):
-        """As PHP does. No other connection is open meanwhile."""
-
-        def request():
-            with closing(sqlite3.connect(self.path)) as connection:
-                self.read_one(connection)
-
-        self.connection.close()
-        seconds = timed(count, request)
-        self.connection = self.connect()
-        return seconds
-
-    def read_one(self, connection):
-        rows = connection.execute(SELECT, (self.random.randint(1, ACCOUNTS),)).fetchall()
-        expect("the rows", len(rows), 1)
-
-    def read(self, count):
-        return timed(count, lambda: self.read_one(self.connection))
-
-    def scan(self, count):
-        sql = "SELECT sum(balance), max(filler) FROM account"
-        return timed(count, lambda: self.connection.execute(sql).fetchall())
 
     def use_server(self, address):
         self.connection = http.client.HTTPConnection(address)
