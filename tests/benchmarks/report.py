@@ -1,4 +1,4 @@
-"""Reports the results of `make bench` and `make bench-growth`.
+"""Reports the results of `make bench-peers` and `make bench-growth`.
 
 python3 tests/benchmarks/report.py targets RESULTS.json...     compares each run with the targets
 python3 tests/benchmarks/report.py tables RESULTS.json         prints every measurement of a run

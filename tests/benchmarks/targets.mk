@@ -24,8 +24,49 @@ $(TARGET)/slow_disk.so: $(BENCHMARKS)/slow_disk.c
 	mkdir -p $(@D)
 	$(CC) -std=gnu23 -O2 -Wall -Wextra -shared -fPIC -o $@ $<
 
+# ---- Each feature through each interface
+
+FEATURES := $(BENCHMARKS)/features
+# The packages besides Python's and Rust's: by default those whose tools are installed.
+BENCH_BINDINGS ?= $(if $(HAVE_NODE),node) $(if $(HAVE_KOTLIN),jvm) $(shell .ci/have swift && echo swift)
+release_library = $(TARGET)/release/$(notdir $(call library,$(1)))
+bench_has = $(filter $(1),$(BENCH_BINDINGS))
+
+# Needs the sqlite3 shell.
+bench: $(BENCH_SHIM) ## Time each feature through each interface, beside plain SQLite (BENCH_FLAGS=--short)
+	@$(MAKE) bench-libraries
+	@$(MAKE) bench-worker-python $(addprefix bench-worker-,$(BENCH_BINDINGS))
+	$(BENCH_ENV) $(BIN)/python $(FEATURES) --target $(TARGET) --tool $(TARGET)/release/quorumlite --json $(TARGET)/features.json \
+		--without $(if $(call bench_has,node),,node) $(if $(call bench_has,jvm),,kotlin jdbc) $(if $(call bench_has,swift),,swift) $(BENCH_FLAGS)
+
+# One command, because another selection of packages would resolve other features and compile the core again.
+bench-libraries: $(STAMPS)/venv
+	cargo build $(CARGO_FLAGS) --release $(addprefix -p quorumlite-,python extension cli bench node uniffi)
+
+# The next python-build replaces this package.
+bench-worker-python: $(STAMPS)/python-tools
+	@rm -f $(STAMPS)/python
+	$(BIN)/python tools/packaging/dev_wheel.py pack $(call release_library,_quorumlite) .venv/wheels
+	$(PIP) --force-reinstall .venv/wheels/*.whl
+	$(PIP) --requirement $(BENCHMARKS)/requirements.txt
+
+bench-worker-node: $(STAMPS)/node
+	node bindings-node/scripts/native.mjs --library $(call release_library,quorumlite_node)
+	cd $(FEATURES)/node && npm install --silent --no-package-lock --ignore-scripts
+
+bench-worker-jvm: kotlin-build
+	$(MVN) $(DRIVERS_POM) compile
+	cd $(FEATURES)/jvm && $(MVN) compile dependency:build-classpath -Dmdep.outputFile=target/class-path
+
+bench-worker-swift:
+	BINDGEN=$(TARGET)/release/uniffi-bindgen $(SWIFT)/generate.sh $(SWIFT)/Generated \
+		$$(rustc --print host-tuple) $(TARGET)/release/libquorumlite_uniffi.a
+	$(SWIFT_RUN) swift build -c release --package-path $(FEATURES)/swift --scratch-path $(TARGET)/swift/benchmarks
+
+# ---- Other benchmarks
+
 # Compares with SQLite and hiqlite, and with the programs that RQLITED and DQLITE_DEMO name.
-bench: $(BENCH_SHIM) ## Compare with other databases
+bench-peers: $(BENCH_SHIM) ## Compare with other replicated databases
 	$(BUILD_BENCH)
 	$(if $(HIQLITE),cargo build --release $(BENCH_CARGO) $(BENCHMARKS)/hiqlite/Cargo.toml)
 	$(BENCH) $(BENCH_DIR) --json $(BENCH_RESULTS) $(if $(HIQLITE),--hiqlite $(TARGET)/release/hiqlite-subject) $(BENCH_FLAGS)
@@ -49,30 +90,6 @@ bench-http: $(BENCH_SHIM) ## Compare the HTTP API with rqlite's (RQLITED)
 	$(BENCH_ENV) PYTHONPATH=tests/conformance $(PYTHON) $(BENCHMARKS)/http_api.py --dir $(TARGET) \
 		--quorumlite $(or $(PROGRAM),$(TARGET)/release/quorumlite) --rqlite $(RQLITED) $(BENCH_FLAGS)
 
-bench-rust: ## Measure single calls in Rust
-	$(BUILD_BENCH)
-	$(BENCH) calls $(BENCH_DIR) $(BENCH_FLAGS)
-
-bench-node: node-release ## Measure single calls in Node.js
-	cd $(BENCHMARKS)/node && npm install --silent --no-package-lock --ignore-scripts
-	node $(BENCHMARKS)/node/calls.mjs
-	node $(BENCHMARKS)/node/statements.mjs
-
-# LIBRARY names a libquorumlite_uniffi that is built already.
-bench-jvm: kotlin-build ## Measure single calls on the JVM
-	$(MVN) $(DRIVERS_POM) compile
-	$(if $(LIBRARY),,cargo build $(CARGO_FLAGS) --release -p quorumlite-uniffi)
-	cd $(BENCHMARKS)/jvm && $(MVN) compile dependency:build-classpath -Dmdep.outputFile=target/class-path
-	cd $(BENCHMARKS)/jvm/target && rm -rf data && mkdir data && cd data && java -Xms256m -Xmx256m -XX:+AlwaysPreTouch \
-		--enable-native-access=ALL-UNNAMED \
-		-Dquorumlite.library=$(abspath $(or $(LIBRARY),$(TARGET)/release/$(notdir $(call library,quorumlite_uniffi)))) \
-		-cp "../classes:$(CURDIR)/bindings-uniffi/jdbc/target/classes:$$(cat ../class-path)" bench.Main $(BENCH_FLAGS)
-
-bench-swift: ## Measure single calls in Swift
-	$(SWIFT)/build.sh $(CARGO_FLAGS)
-	$(SWIFT_RUN) swift run -c release --package-path $(BENCHMARKS)/swift-calls --scratch-path $(TARGET)/swift/benchmarks \
-		Calls $(TARGET)/swift $(BENCH_FLAGS)
-
 bench-idle: $(STAMPS)/venv ## Measure the memory and threads of an idle node (WHEEL, BASELINE)
 	$(IDLE) $(if $(BASELINE),--baseline $(BASELINE)) $(BENCH_FLAGS)
 
@@ -92,29 +109,25 @@ instructions: rust-build ## Compare instruction counts with instructions.json, o
 python-bench-tools: python-release
 	$(PIP) --requirement $(BENCHMARKS)/requirements.txt
 
-bench-python: python-bench-tools ## Measure single calls in Python
-	$(BIN)/python $(BENCHMARKS)/python_calls.py $(BENCH_FLAGS)
-	$(BIN)/python $(BENCHMARKS)/python_statements.py
+# Another commit's package, built from the Git history. BASELINE names the Python of any build instead.
+COMMITS_BASELINE := $(TARGET)/baseline-b1ac4099
+OFFLINE_BASELINE := $(TARGET)/baseline-8bf69dc9
 
-# BASELINE names the Python of another build. The default is version 0.3.0, built from the Git history.
-BASELINE_COMMIT := 8bf69dc9
-DEFAULT_BASELINE := $(TARGET)/baseline-$(BASELINE_COMMIT)
-
-$(DEFAULT_BASELINE)/stamp:
+$(TARGET)/baseline-%/stamp:
 	rm -rf $(@D)
 	mkdir -p $(@D)/source
-	git archive $(BASELINE_COMMIT) | tar -x -C $(@D)/source
+	git archive $* | tar -x -C $(@D)/source
 	$(PYTHON) -m venv $(@D)
 	env -u PYO3_PYTHON -u CARGO_TARGET_DIR $(@D)/bin/pip install $(@D)/source/bindings-python
 	rm -rf $(@D)/source
 	touch $@
 
-bench-commits: python-release $(if $(BASELINE),,$(DEFAULT_BASELINE)/stamp) ## Compare commits with those of version 0.3.0
+bench-commits: python-release $(if $(BASELINE),,$(COMMITS_BASELINE)/stamp) ## Compare commits with those of version 0.4.0
 	PYTHONPATH=tests/conformance:$(BENCHMARKS)/transactions $(BIN)/python $(BENCHMARKS)/commits \
-		$(or $(BASELINE),$(DEFAULT_BASELINE)/bin/python) --dir $(TARGET) $(BENCH_FLAGS)
+		$(or $(BASELINE),$(COMMITS_BASELINE)/bin/python) --dir $(TARGET) $(BENCH_FLAGS)
 
-bench-offline-writes: python-release $(if $(BASELINE),,$(DEFAULT_BASELINE)/stamp) ## Measure a device with 1,000 pending writes
-	$(BIN)/python $(BENCHMARKS)/offline_writes.py $(or $(BASELINE),$(DEFAULT_BASELINE)/bin/python) --dir $(TARGET) $(BENCH_FLAGS)
+bench-offline-writes: python-release $(if $(BASELINE),,$(OFFLINE_BASELINE)/stamp) ## Measure a device with 1,000 pending writes
+	$(BIN)/python $(BENCHMARKS)/offline_writes.py $(or $(BASELINE),$(OFFLINE_BASELINE)/bin/python) --dir $(TARGET) $(BENCH_FLAGS)
 
 bench-offline-scale: python-release ## Measure sending 10,000 pending writes beside a live query, and offline writes in large tables
 	$(BIN)/python $(BENCHMARKS)/offline_scale.py --dir $(TARGET) $(BENCH_FLAGS)
@@ -126,12 +139,6 @@ bench-folders: $(STAMPS)/venv ## Measure commits, uploads, takeovers and memory 
 bench-large-file: python-release ## Measure how a file of 3 GB reaches three machines and a replacement
 	PYTHONPATH=tests/conformance $(BIN)/python $(BENCHMARKS)/large_file.py --dir $(TARGET) $(BENCH_FLAGS)
 
-bench-tenants: python-release ## Compare a read among 100 tenants with one among 30
-	$(BIN)/python $(BENCHMARKS)/tenants.py $(BENCH_FLAGS)
-
-bench-orm: python-bench-tools ## Compare the ORMs' CPU time with that on sqlite3
-	$(BIN)/python $(BENCHMARKS)/orm.py --dir $(TARGET) $(BENCH_FLAGS)
-
 bench-transactions: python-bench-tools $(TARGET)/slow_disk.so ## Compare transactions with sqlite3 and PostgreSQL
 	$(BIN)/python $(BENCHMARKS)/transactions --dir $(TARGET) --slow-disk $(TARGET)/slow_disk.so $(BENCH_FLAGS)
 
@@ -139,7 +146,7 @@ bench-network: python-bench-tools ## Measure web requests across a network, and 
 	$(BIN)/python $(BENCHMARKS)/transactions/network.py --json $(BENCHMARKS)/network.json $(BENCH_FLAGS)
 	$(PYTHON) $(BENCHMARKS)/readme_chart.py $(BENCHMARKS)/network.json >docs/images/network.svg
 
-bench-pages: python-bench-tools ## Compare quorumlite run with sqlite3 and PostgreSQL
+bench-pages: python-bench-tools ## Measure quorumlite run with many writers, rows and databases
 	$(BIN)/python $(BENCHMARKS)/transactions/page_engine.py $(BENCH_FLAGS)
 
 bench-processes: python-bench-tools ## Measure several processes that share a node

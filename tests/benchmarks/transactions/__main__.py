@@ -37,7 +37,6 @@ ROWS = {
     "all-nodes-6": Row(3, 3, 6, False, None),
 }
 SYSTEMS = ("sqlite3", "postgresql", "quorumlite")
-MAX_TIME_RATIO = 3
 MAX_HEAP_MIB = 256
 # A node starves if it has less than this fraction of an equal share of the commits.
 MIN_SHARE = 0.5
@@ -92,23 +91,6 @@ def report_throughput(name, workload, options):
             raise RuntimeError(f"transactions failed: {dict(errors)}")
 
 
-def report_bulk(options):
-    times = {}
-    with tempfile.TemporaryDirectory(dir=options.dir) as folder:
-        file = Path(folder) / "source.db"
-        large.write_file(file, options.bulk_rows)
-        for system in (system for system in options.systems if system != "postgresql"):
-            with started(system, ROWS["single-1"], options) as (client,):
-                times[system] = client.call(large.operations, options.bulk_rows, file)
-            for name, seconds in times[system].items():
-                line = f"{options.bulk_rows} rows: {name:16}{system:11}{seconds:7.2f} s"
-                if system == "quorumlite" and "sqlite3" in times:
-                    ratio = seconds / times["sqlite3"][name]
-                    line += f", {ratio:.1f} x sqlite3"
-                    line += verdict(f"at most {MAX_TIME_RATIO}", ratio <= MAX_TIME_RATIO)
-                print(line, flush=True)
-
-
 def report_heap(options):
     with started("quorumlite", ROWS["follower-16"], options) as nodes:
         peaks = large.peak_heaps(nodes, options.megabytes)
@@ -120,13 +102,12 @@ def report_heap(options):
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__)
     for flag, names in (
-        ("--rows", [*ROWS, "bulk", "heap"]),
+        ("--rows", [*ROWS, "heap"]),
         ("--systems", SYSTEMS),
         ("--workloads", list(WORKLOADS)),
     ):
         parser.add_argument(flag, nargs="+", choices=names, default=names)
     parser.add_argument("--seconds", type=float, default=5, help="of each measurement (5)")
-    parser.add_argument("--bulk-rows", type=int, default=2_000_000, help="of `bulk` (2000000)")
     parser.add_argument("--megabytes", type=int, default=2000, help="of `heap` (2000)")
     parser.add_argument("--dir", type=Path, default="/var/tmp", help="on the disk to measure")
     parser.add_argument("--slow-disk", type=Path, help="the library built from slow_disk.c")
@@ -157,8 +138,6 @@ def main():
         if name in ROWS:
             for workload in options.workloads:
                 attempt(f"{name} {workload}", report_throughput, name, workload)
-        elif name == "bulk":
-            attempt(name, report_bulk)
         elif "quorumlite" in options.systems:
             attempt(name, report_heap)
     if failures:

@@ -3,7 +3,6 @@
 import multiprocessing
 import socket
 import sqlite3
-from contextlib import closing
 
 import quorumlite
 from quorumlite import dbapi2
@@ -22,10 +21,6 @@ class Sqlite:
         connection.execute("PRAGMA synchronous = FULL")
         return connection
 
-    def load(self, file):
-        with closing(sqlite3.connect(file)) as source, closing(self.connect()) as target:
-            source.backup(target)
-
 
 class Quorumlite:
     mark, key, error = "?", "INTEGER PRIMARY KEY", dbapi2.Error
@@ -35,9 +30,6 @@ class Quorumlite:
 
     def connect(self):
         return dbapi2.connect(self.node)
-
-    def load(self, file):
-        self.node.load(file)
 
     def is_leader(self):
         return self.node.wait_for_leader() == self.node.status().node_id

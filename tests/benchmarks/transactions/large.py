@@ -1,67 +1,21 @@
-"""Measures the time of operations on a large table, and the heap of a large transaction."""
+"""Measures the heap of a large transaction."""
 
-import sqlite3
-import time
 from contextlib import closing
 from pathlib import Path
 
 from workloads import expect
 
 COLUMNS = "(id INTEGER PRIMARY KEY, n INTEGER, v TEXT)"
-# With the two integers, a row has about 110 bytes.
-TEXT_BYTES = 100
 HEAP_ROW_BYTES = 1000
 # Seconds for a node to apply the large transaction.
 APPLY_TIMEOUT = 600
 
 
-def fill(connection, rows, size=TEXT_BYTES):
-    connection.execute(f"CREATE TABLE t{COLUMNS}")
-    values = ((i, 1, str(i).zfill(size)) for i in range(rows))
-    connection.executemany("INSERT INTO t VALUES (?, ?, ?)", values)
-
-
-def write_file(path, rows):
-    with closing(sqlite3.connect(path)) as connection, connection:
-        fill(connection, rows)
-
-
-def operations(database, rows, file):
-    """Return the seconds of each operation, including its commit."""
-    with closing(database.connect()) as connection:
-        execute = connection.execute
-
-        def iterate():
-            expect("rows read", sum(row[1] for row in execute("SELECT * FROM t")), rows)
-
-        def rebuild():
-            execute("BEGIN")
-            execute(f"CREATE TABLE rebuilt{COLUMNS}")
-            execute("INSERT INTO rebuilt SELECT id, n + 1, v FROM t")
-            execute("DROP TABLE t")
-            execute("ALTER TABLE rebuilt RENAME TO t")
-
-        seconds = {}
-        for name, operation, count, n in (
-            ("executemany", lambda: fill(connection, rows), rows, 1),
-            ("cursor over all", iterate, rows, 1),
-            ("update all", lambda: execute("UPDATE t SET n = n + 1"), rows, 2),
-            ("rebuild", rebuild, rows, 3),
-            ("delete half", lambda: execute("DELETE FROM t WHERE id % 2 = 0"), rows // 2, 3),
-            ("load", lambda: database.load(file), rows, 1),
-        ):
-            start = time.perf_counter()
-            with connection:
-                operation()
-            seconds[name] = time.perf_counter() - start
-            found = execute("SELECT count(*), sum(n), sum(length(v)) FROM t").fetchall()
-            expect(name, found, [(count, count * n, count * TEXT_BYTES)])
-    return seconds
-
-
 def write(database, rows):
     with closing(database.connect()) as connection, connection:
-        fill(connection, rows, HEAP_ROW_BYTES)
+        connection.execute(f"CREATE TABLE t{COLUMNS}")
+        values = ((i, 1, str(i).zfill(HEAP_ROW_BYTES)) for i in range(rows))
+        connection.executemany("INSERT INTO t VALUES (?, ?, ?)", values)
 
 
 def check(database, rows):

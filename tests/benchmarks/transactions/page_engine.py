@@ -1,4 +1,4 @@
-"""Compares `quorumlite run` with sqlite3 and PostgreSQL (`make bench-pages`).
+"""Measures `quorumlite run` with many writers, rows and databases (`make bench-pages`).
 
 Each figure is printed with PASS or FAIL. The exit status is 1 if any of them fails. Linux only.
 """
@@ -14,7 +14,6 @@ import tempfile
 import time
 from contextlib import ExitStack, closing
 from pathlib import Path
-from random import Random
 from statistics import median
 from unittest.mock import patch
 
@@ -83,29 +82,6 @@ def alternate(measure, *subjects):
     return [median(values) for values in zip(*rounds, strict=True)]
 
 
-def read_rate(database, journal_mode, seconds):
-    with closing(database.connect()) as connection:
-        connection.execute(f"PRAGMA journal_mode = {journal_mode}")
-        keys, count, start = Random(0).choices(range(1, ACCOUNTS), k=1000), 0, time.perf_counter()
-        while (elapsed := time.perf_counter() - start) < seconds:
-            for key in keys:
-                connection.execute("SELECT balance FROM account WHERE id = ?", (key,)).fetchall()
-            count += len(keys)
-        return count / elapsed
-
-
-def read(stack, folder, options):
-    clients = [start_machines(stack, folder, count)[0].client() for count in (1, 3)]
-    clients.append(Client(stack, Sqlite, folder / "plain.db"))
-    for client in clients:
-        client.call(throughput.create, TpcB)
-    for mode in ("WAL", "DELETE"):
-        *ours, theirs = alternate(lambda c, m=mode: c.call(read_rate, m, options.seconds), *clients)
-        for where, rate in zip(("one node", "a follower"), ours, strict=True):
-            text = f"{where}, {mode}: {rate:.0f}/s, {rate / theirs:.2f} x sqlite3 (at least 0.75)"
-            yield rate >= 0.75 * theirs, text
-
-
 def commit_rate(start, writers, threads, workload, options):
     with tempfile.TemporaryDirectory(dir=options.dir) as folder, ExitStack() as stack:
         clients = start(stack, Path(folder))
@@ -151,17 +127,6 @@ def deferred(stack, folder, options):
         rates, errors = throughput.measure(clients, nodes, 8, ReadThenWrite, seconds)
         share = errors.total() / (errors.total() + sum(rates) * seconds)
         yield share < 0.01, f"{nodes} nodes: {sum(rates):.0f}/s, {share:.2%} fail (under 1%)"
-
-
-def bulk(stack, folder, options):
-    large.write_file(folder / "source.db", options.bulk_rows)
-    clients = start_machines(stack, folder, 1)[0].client(), Client(stack, Sqlite, folder / "plain")
-    ours, theirs = (
-        c.call(large.operations, options.bulk_rows, folder / "source.db") for c in clients
-    )
-    for name, seconds in ours.items():
-        ratio = seconds / theirs[name]
-        yield ratio <= 2.5, f"{name}: {seconds:.2f} s, {ratio:.2f} x sqlite3 (at most 2.5)"
 
 
 def count_rows(database):
@@ -211,11 +176,10 @@ def many(stack, folder, options):
 
 
 def main():
-    figures = {it.__name__: it for it in (read, deferred, processes, bulk, heap, many)}
+    figures = {it.__name__: it for it in (deferred, processes, heap, many)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--figures", nargs="+", choices=figures, default=list(figures))
     parser.add_argument("--seconds", type=float, default=2, help="of each round (2)")
-    parser.add_argument("--bulk-rows", type=int, default=2_000_000, help="of `bulk` (2000000)")
     parser.add_argument("--megabytes", type=int, default=2000, help="of `heap` (2000)")
     parser.add_argument("--databases", type=int, default=10_000, help="of `many` (10000)")
     parser.add_argument("--dir", default="/var/tmp", help="which PostgreSQL's user can enter")
