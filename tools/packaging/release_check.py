@@ -22,7 +22,7 @@ PLACES = {
     "Cargo.toml": rf'path = "core[a-z/]*", version = "={VERSION}"',
     "Cargo.lock": rf'name = "{OURS}"\nversion = "{VERSION}"',
     "tests/benchmarks/Cargo.lock": rf'name = "{OURS}"\nversion = "{VERSION}"',
-    "tests/benchmarks/jvm/pom.xml": IN_MAVEN,
+    "tests/benchmarks/features/jvm/pom.xml": IN_MAVEN,
     "bindings-node/package*.json": rf'"name": "quorumlite",\s*"version": "{VERSION}"',
     "bindings-uniffi/pom.xml": IN_MAVEN,
     "bindings-uniffi/*/pom.xml": IN_MAVEN,
