@@ -103,7 +103,8 @@ impl NativeError {
 
     /// A direct call that this library does not understand.
     pub(crate) fn invalid_request() -> Self {
-        let message = "the native library does not match this jar: use the same version of both";
+        let message =
+            "the native library does not match this package: use the same version of both";
         NativeError::internal(ErrorCode::InternalPanic, message.to_owned())
     }
 

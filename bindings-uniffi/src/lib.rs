@@ -24,7 +24,6 @@ mod migration;
 mod node;
 mod operation;
 mod outbox;
-mod pending_sql;
 mod queue;
 mod rows;
 mod runtime;
@@ -44,13 +43,15 @@ mod written_tables;
 mod tests;
 
 pub use backup::{BackupStep, NativeBackup, NativeUpload};
-pub use bytes::Bytes;
+pub use bytes::{Bytes, Message};
 pub use cancellation::Cancellation;
 pub use commit::{Change, Commit};
 
 pub use connection::{DatabaseFile, NativeConnection, open_connection};
 pub use dates::{date_from_text, date_to_text};
-pub use direct::{DirectReply, DirectRequest, NativeCursor, SessionCounter};
+pub use direct::{
+    AwaitableCall, DirectReply, DirectRequest, NativeCursor, SessionCounter, exchange,
+};
 pub use directory::{check_directory, recover_lost_quorum, sign_out_directory};
 pub use error::{ErrorInfo, NativeError};
 pub use events::NativeEvents;
@@ -61,7 +62,6 @@ pub use logging::{LogRecord, LogSink, start_logging};
 pub use migration::{Migration, MigrationFailure, MigrationStep, NativeMigrator};
 pub use node::{NativeNode, open_node};
 pub use outbox::{NativeOutboxWrite, RejectedRow, StoredStatement};
-pub use pending_sql::{PendingSql, StartedSql, start_sql};
 pub use queue::NativeQueuedWrite;
 pub use rows::Rows;
 pub use runtime::{close_all, open_nodes};
@@ -70,7 +70,7 @@ pub use sql::{SqlCall, SqlReply};
 pub use stream::NativeStream;
 pub use system_sqlite::prepare_system_connection;
 pub use testing::{NativeCluster, create_cluster};
-pub use transaction::{NativeAttempts, NativeTransaction};
+pub use transaction::NativeTransaction;
 pub use transaction_result::{NativeTransactionResult, Written};
 pub use value::{ExecuteResult, Params, Statement, Value};
 pub use written_tables::{WritePosition, WrittenTables};

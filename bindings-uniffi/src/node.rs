@@ -14,7 +14,7 @@ use crate::generated::{Config, Status, WriteOptions};
 use crate::operation::{Result, cancellable, detachable};
 use crate::queue::NativeQueuedWrite;
 use crate::runtime::{register, runtime, unregister};
-use crate::targets::{Registration, Target};
+use crate::targets::{Object, Registration, Target};
 use crate::value::Statement;
 
 /// The native handle of a node, or of one of its databases. A node that is dropped without
@@ -83,7 +83,7 @@ impl NativeNode {
     pub fn sql_key(self: Arc<Self>) -> u64 {
         let sql = SqlHandle::Database(self.node.clone().into());
         let node = Arc::<Self>::downgrade(&self);
-        self.registration.key(Target { sql, node: Some(node) })
+        self.registration.key(Target { object: Object::Sql(sql), node: Some(node) })
     }
 
     /// Whether this handle is closed, also by `sign_out`.

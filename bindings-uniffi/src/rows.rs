@@ -6,7 +6,8 @@
 //! value = 1 i64 | 2 f64 | 3 length:u32 utf8 | 4 length:u32 bytes | 5
 //! ```
 //!
-//! Numbers are big-endian. The one-byte tags are SQLite's type codes.
+//! Numbers are big-endian. The one-byte tags are SQLite's type codes. A result without columns,
+//! which is that of most writes, may also have no bytes at all.
 
 use quorumlite::Value;
 
@@ -59,6 +60,9 @@ impl Rows {
 
 impl From<&quorumlite::Rows> for Rows {
     fn from(rows: &quorumlite::Rows) -> Self {
+        if rows.columns().is_empty() {
+            return Rows { packed: Bytes(Vec::new()) };
+        }
         Rows::pack(rows, rows.values().iter(), usize::MAX)
     }
 }

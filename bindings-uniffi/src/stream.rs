@@ -2,57 +2,56 @@
 
 use std::sync::Arc;
 
-use quorumlite::{RowStream, Watch};
-
 use crate::cancellation::Cancellation;
+use crate::error::NativeError;
 use crate::node::NativeNode;
 use crate::operation::{Result, cancellable};
 use crate::rows::Rows;
+use crate::targets::{Object, Registration, Target};
 use crate::value::Statement;
 
-/// Rows per batch: enough to amortize the cost of an FFI call.
+/// Rows per batch: enough to amortize the cost of a call.
 const BATCH_ROWS: usize = 256;
-
-#[derive(Clone)]
-enum Source {
-    Query(Arc<RowStream>),
-    Watch(Arc<Watch>),
-}
 
 /// The native handle of a streaming or live query. When it is dropped, the read ends.
 #[derive(uniffi::Object)]
 pub struct NativeStream {
-    source: Source,
-    /// Keeps the node open. `None` in a transaction, where `NativeAttempts` does that.
+    source: Arc<Target>,
+    registration: Registration,
+    /// Keeps the node open.
     _node: Option<Arc<dyn Send + Sync>>,
 }
 
 impl NativeStream {
-    pub(crate) fn new(rows: RowStream, node: Option<Arc<dyn Send + Sync>>) -> Arc<Self> {
-        Arc::new(NativeStream { source: Source::Query(Arc::new(rows)), _node: node })
+    pub(crate) fn new(object: Object, node: Option<Arc<dyn Send + Sync>>) -> Arc<Self> {
+        let source = Arc::new(Target { object, node: None });
+        Arc::new(NativeStream { source, registration: Registration::default(), _node: node })
     }
+}
+
+/// The next non-empty batch of a query, or the next result of a live query; `None` at the end.
+pub(crate) async fn next_rows(source: &Target) -> Result<Option<Rows>> {
+    let rows = match &source.object {
+        Object::Query(rows) => rows.next_rows(BATCH_ROWS).await?,
+        Object::Watch(watch) => watch.next(None).await?,
+        _ => return Err(NativeError::invalid_request()),
+    };
+    Ok(rows.map(Into::into))
 }
 
 #[uniffi::export]
 impl NativeStream {
-    /// The next non-empty batch of a query, or the next result of a live query; `None` at the end.
-    /// `end` interrupts the wait.
-    pub async fn next_rows(&self) -> Result<Option<Rows>> {
-        let source = self.source.clone();
-        let work = async move {
-            match source {
-                Source::Query(rows) => rows.next_rows(BATCH_ROWS).await,
-                Source::Watch(watch) => watch.next(None).await,
-            }
-        };
-        Ok(cancellable(work).await?.map(Into::into))
+    /// The key for the call `NextRows`.
+    pub fn sql_key(&self) -> u64 {
+        self.registration.key_of_shared(self.source.clone())
     }
 
     /// Closes the stream and wakes its reader. Idempotent. (UniFFI reserves the name `close`.)
     pub fn end(&self) {
-        match &self.source {
-            Source::Query(rows) => rows.close(),
-            Source::Watch(watch) => watch.close(),
+        match &self.source.object {
+            Object::Query(rows) => rows.close(),
+            Object::Watch(watch) => watch.close(),
+            Object::Sql(_) | Object::Attempt(..) => {}
         }
     }
 }
@@ -67,8 +66,8 @@ impl NativeNode {
     ) -> Result<Option<Arc<NativeStream>>> {
         let quorumlite::Statement { sql, params, .. } = statement.into();
         let work = async move {
-            let source = Source::Watch(Arc::new(self.node.watch(sql, params).await?));
-            Ok(Arc::new(NativeStream { source, _node: Some(self) }))
+            let watch = self.node.watch(sql, params).await?;
+            Ok(NativeStream::new(Object::Watch(watch), Some(self)))
         };
         cancellation.run(cancellable(work)).await
     }

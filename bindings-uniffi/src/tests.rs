@@ -12,7 +12,7 @@ use crate::direct::{DirectReply, DirectRequest, dispatch};
 use crate::operation::detachable;
 use crate::{
     Cancellation, Config, Consistency, NativeError, NativeNode, Params, ReadOptions, Role, Rows,
-    SqlCall, SqlReply, StartedSql, Statement, Value, open_node, open_nodes, start_sql,
+    SqlCall, SqlReply, Statement, Value, open_node, open_nodes,
 };
 
 struct Unpark(Thread);
@@ -57,23 +57,31 @@ fn open(config: Config) -> crate::operation::Result<Option<Arc<NativeNode>>> {
     wait(open_node(config, Cancellation::new()))
 }
 
-fn start(node: &Arc<NativeNode>, call: SqlCall) -> StartedSql {
-    start_sql(node.clone().sql_key(), call).expect("a valid call")
+fn start_on(key: u64, call: SqlCall) -> DirectReply {
+    dispatch(key, DirectRequest::StartAwaitable { call }).expect("a valid call")
 }
 
-fn finish(started: StartedSql) -> SqlReply {
+fn start(node: &Arc<NativeNode>, call: SqlCall) -> DirectReply {
+    start_on(node.clone().sql_key(), call)
+}
+
+fn finish(started: DirectReply) -> SqlReply {
     match started {
-        StartedSql::Finished { reply } => reply,
-        StartedSql::Pending { call } => wait(call.reply()).expect("a reply"),
+        DirectReply::Finished { reply } => reply,
+        DirectReply::Awaitable { call } => {
+            assert!(wait(call.finished()));
+            finish(dispatch(0, DirectRequest::TakeReply { call }).expect("a reply"))
+        }
+        _ => panic!("another reply"),
     }
 }
 
 fn write(text: &str) -> SqlCall {
-    SqlCall::Execute { statement: sql(text, Vec::new()), options: Default::default() }
+    SqlCall::Execute { statement: sql(text, Vec::new()), options: None }
 }
 
 fn read(node: &Arc<NativeNode>, statement: Statement, options: ReadOptions) -> Rows {
-    let reply = finish(start(node, SqlCall::Query { statement, options }));
+    let reply = finish(start(node, SqlCall::Query { statement, options: Some(options) }));
     let SqlReply::Queried { rows } = reply else { panic!("a query returns rows") };
     rows
 }
@@ -106,8 +114,9 @@ fn values_round_trip_and_a_dropped_write_completes() {
         assert_eq!(rows, single("?", v.clone()));
     }
 
-    if let StartedSql::Pending { call } = start(&node, write("INSERT INTO t VALUES (1)")) {
+    if let DirectReply::Awaitable { call } = start(&node, write("INSERT INTO t VALUES (1)")) {
         call.cancel();
+        assert!(!wait(call.finished()));
     }
     wait_until(|| count(&node) == single("count(*)", Value::Integer { value: 1 }));
 
@@ -124,12 +133,13 @@ fn values_round_trip_and_a_dropped_write_completes() {
 
     let watch = wait(node.clone().watch(sql("SELECT a FROM t", Vec::new()), Cancellation::new()));
     let watch = watch.expect("a live query").expect("not cancelled");
-    let result = wait(watch.next_rows()).expect("a result").expect("it is open");
-    assert_eq!(result, single("a", Value::Integer { value: 1 }));
-    let mut pending = pin!(watch.next_rows());
-    assert!(pending.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    let first = finish(start_on(watch.sql_key(), SqlCall::NextRows));
+    let SqlReply::Queried { rows } = first else { panic!("a live query returns rows") };
+    assert_eq!(rows, single("a", Value::Integer { value: 1 }));
+    let pending = start_on(watch.sql_key(), SqlCall::NextRows);
+    assert!(matches!(pending, DirectReply::Awaitable { .. }));
     watch.end();
-    assert_eq!(wait(pending), Ok(None));
+    assert!(matches!(finish(pending), SqlReply::Done));
 
     assert_eq!(open_nodes(), 1, "the only test that opens one");
     wait(node.shutdown()).expect("closed");
@@ -168,7 +178,7 @@ fn invalid_options_are_config_errors() {
 #[test]
 fn a_malformed_direct_call_is_an_error() {
     for request in [&[][..], &[0, 0, 0, 99], &[0, 0, 0, 1, 0, 0, 0, 1, 127, 255, 255, 255]] {
-        assert_eq!(crate::direct::exchange(0, request)[0], 1);
+        assert_eq!(crate::direct::exchange(0, request).content()[0], 1);
     }
 }
 
@@ -180,11 +190,15 @@ fn a_transaction_that_began_directly_commits_or_rolls_back() {
     for (end, rows) in [(SqlCall::RollBackTransaction, 0), (SqlCall::CommitTransaction, 1)] {
         let begin = DirectRequest::Begin { options: Default::default() };
         let begun = dispatch(node.clone().sql_key(), begin).unwrap();
-        let DirectReply::Begun { transaction, key, .. } = begun else { panic!("another reply") };
+        let DirectReply::Counted { count: key } = begun else { panic!("another reply") };
+        let key = key.cast_unsigned();
         for call in [write("INSERT INTO t VALUES (1)"), end, SqlCall::RollBackTransaction] {
-            finish(start_sql(key, call).unwrap());
+            finish(start_on(key, call));
         }
-        assert_eq!(transaction.index().is_some(), rows == 1);
+        let released = dispatch(key, DirectRequest::Release).unwrap();
+        assert_eq!(matches!(released, DirectReply::Counted { .. }), rows == 1);
+        let late = dispatch(key, DirectRequest::Start { call: write("DELETE FROM t") });
+        assert_eq!(late.err().unwrap().info().code, "CONFIG_TRANSACTION_OVER");
         assert_eq!(count(&node), single("count(*)", Value::Integer { value: rows }));
     }
     wait(node.shutdown()).unwrap();

@@ -69,7 +69,7 @@ let package = Package(
             linkerSettings: linking
         ),
         .target(
-            name: "Quorumlite", dependencies: ["QuorumliteFFI"],
+            name: "Quorumlite", dependencies: ["QuorumliteFFI", "QuorumliteFFIFFI"],
             resources: [.copy("PrivacyInfo.xcprivacy")]),
         // Tests begin.
         .systemLibrary(name: "SystemSQLite", path: "Tests/SystemSQLite"),

@@ -23,6 +23,7 @@ unsafe extern "system" fn Java_io_quorumlite_Direct_exchange(
         ((**env).v1_1.GetByteArrayRegion)(env, request, 0, length, bytes.as_mut_ptr().cast())
     };
     let reply = super::exchange(key.cast_unsigned(), &bytes);
+    let reply = reply.content();
     // No JVM allocates an array of the maximum length.
     let length = jint::try_from(reply.len()).unwrap_or(jint::MAX);
     // SAFETY: as above. No exception is pending unless `array` is null.

@@ -6,19 +6,31 @@ use std::sync::Arc;
 
 use quorumlite::StatementInfo;
 
+use super::awaitable::AwaitableCall;
 use super::blocking::NativeCursor;
 use crate::generated::TransactionOptions;
 use crate::rows::Rows;
 use crate::sql::{SqlCall, SqlReply};
-use crate::transaction::{NativeAttempts, NativeTransaction};
 use crate::value::Statement;
 
-/// A direct call.
+/// A direct call. `Request.swift` has the numbers of the first variants.
 #[derive(uniffi::Enum)]
 pub enum DirectRequest {
-    /// Starts a call: `Finished`, or `Pending` with its ID.
+    /// Starts a call of Swift: `Finished`, or `Awaitable`.
+    StartAwaitable { call: SqlCall },
+    /// The reply to such a call, once it has finished: `Finished`.
+    TakeReply { call: Arc<AwaitableCall> },
+    /// Begins the first attempt of a database's transaction: its key as `Counted`.
+    Begin { options: TransactionOptions },
+    /// Begins the attempt that follows this one: its key as `Counted`.
+    BeginAgain,
+    /// The log index of a transaction's commit as `Counted`, or `Done` if it has none.
+    CommitIndex,
+    /// Ends the key of an attempt, and replies as to `CommitIndex`.
+    Release,
+    /// Starts a call of the JVM: `Finished`, or `Pending` with its ID.
     Start { call: SqlCall },
-    /// Cancels a pending call, unless it is a database's write or the end of a transaction: `Done`.
+    /// Cancels a pending call, if it is stoppable: `Done`.
     Cancel { id: u64 },
     /// Blocks until a pending call completes: its ID as `Counted`.
     NextCompleted,
@@ -30,8 +42,6 @@ pub enum DirectRequest {
     Execute { statement: Statement },
     /// Compiles a statement of a connection, and blocks: `Described`.
     Describe { sql: String },
-    /// Begins the first attempt of a database's transaction: `Begun`.
-    Begin { options: TransactionOptions },
 }
 
 /// A part of a session's state. Each is read separately, because reading one can cause a conflict.
@@ -43,15 +53,21 @@ pub enum SessionCounter {
     LastInsertRowid,
 }
 
-/// The result of a direct call.
+/// The result of a direct call. `Reply.swift` has the numbers of the first variants.
 #[derive(uniffi::Enum)]
 pub enum DirectReply {
     Done,
-    Pending {
-        id: u64,
-    },
     Finished {
         reply: SqlReply,
+    },
+    Awaitable {
+        call: Arc<AwaitableCall>,
+    },
+    Counted {
+        count: i64,
+    },
+    Pending {
+        id: u64,
     },
     /// The first part of a result, and the setting of the connection that the statement changed.
     Batch {
@@ -62,14 +78,5 @@ pub enum DirectReply {
     },
     Described {
         info: StatementInfo,
-    },
-    Counted {
-        count: i64,
-    },
-    /// `key` is that of `transaction`, for SQL calls.
-    Begun {
-        attempts: Arc<NativeAttempts>,
-        transaction: Arc<NativeTransaction>,
-        key: u64,
     },
 }

@@ -25,7 +25,8 @@ public class Database: @unchecked Sendable {
         self.parent = parent
         let tracer = Tracer(hook: parent?.tracer.hook ?? StatementHook(), database: native.name())
         self.tracer = tracer
-        sqlHandle = SqlHandle(key: native.sqlKey(), of: native, tracer)
+        let direct = Direct(key: native.sqlKey(), of: native)
+        sqlHandle = SqlHandle(direct: direct, tracer: tracer, database: native)
     }
 
     /// The name of the database, such as `main` or `users/ann`.
@@ -54,7 +55,7 @@ public class Database: @unchecked Sendable {
     ///     within a transaction that holds the write lock (`CONFIG_DEADLOCK`).
     @discardableResult
     func execute(_ statement: Statement, options: WriteOptions) async throws -> ExecuteResult {
-        ExecuteResult(try await sqlHandle.execute(statement, options).result)
+        try await sqlHandle.execute(statement, options).result
     }
 
     /// Runs several statements as one atomic write, with a result for each.
@@ -69,7 +70,7 @@ public class Database: @unchecked Sendable {
     func executeBatch(
         _ statements: [Statement], options: WriteOptions
     ) async throws -> [ExecuteResult] {
-        try await sqlHandle.executeBatch(statements, options).map { ExecuteResult($0.result) }
+        try await sqlHandle.executeBatch(statements, options).map(\.result)
     }
 
     /// Runs `sql` once with each of `rows` as its parameters, as one atomic write. The result has
@@ -84,7 +85,7 @@ public class Database: @unchecked Sendable {
     func executeMany(
         _ sql: String, _ rows: [Params], options: WriteOptions
     ) async throws -> ExecuteResult {
-        ExecuteResult(try await sqlHandle.executeMany(sql, rows, options).result)
+        try await sqlHandle.executeMany(sql, rows, options).result
     }
 
     /// Queues a write and returns without waiting for its commit. Queued writes are sent in groups
@@ -143,8 +144,8 @@ public class Database: @unchecked Sendable {
         try await query(statement, options: options).decode(type)
     }
 
-    /// Runs a query and returns its first row, or nil if there is none. The query runs to its end,
-    /// so give it a LIMIT if many rows can match.
+    /// Runs a query and returns its first row, or nil if there is none. The query stops at that
+    /// row.
     ///
     /// ```swift
     /// if let row = try await node.queryOne("SELECT name FROM person WHERE id = ?", [1]) {
@@ -154,7 +155,7 @@ public class Database: @unchecked Sendable {
     ///
     /// - Throws: `QuorumliteError` as for `query`.
     func queryOne(_ statement: Statement, options: ReadOptions) async throws -> Row? {
-        try await query(statement, options: options).first
+        try await sqlHandle.query(statement, options, as: .queryFirst).first
     }
 
     /// Runs a query and decodes its first row, if there is one: see `Row.decode`.
@@ -163,7 +164,7 @@ public class Database: @unchecked Sendable {
     func queryOne<T: Decodable>(
         _ statement: Statement, as type: T.Type, options: ReadOptions
     ) async throws -> T? {
-        try await query(statement, options: options).firstRow(as: type)
+        try await sqlHandle.query(statement, options, as: .queryFirst).firstRow(as: type)
     }
 
     /// Runs a query and reads the first column of its first row, as `Row.get` does. Returns nil if
@@ -177,7 +178,7 @@ public class Database: @unchecked Sendable {
     func queryValue<T: ValueReadable>(
         _ statement: Statement, as type: T.Type = T.self, options: ReadOptions
     ) async throws -> T? {
-        try await query(statement, options: options).firstValue(as: type)
+        try await sqlHandle.query(statement, options, as: .queryFirst).firstValue(as: type)
     }
 
     /// Streams a result of any size, keeping a few hundred rows in memory.
@@ -224,8 +225,7 @@ public class Database: @unchecked Sendable {
         _ body: (Transaction) async throws -> T
     ) async throws -> T {
         if options.readOnly != true { try checkWrite(native) }
-        let attempts = try mapErrors { try native.attempts(options: options) }
-        return try await runTransaction(attempts, tracer.hook, body)
+        return try await runTransaction(in: sqlHandle, options, body)
     }
 
     /// Opens a SQLite connection, in which BEGIN and COMMIT are statements. It suits drivers

@@ -16,7 +16,7 @@ public struct RowStream: AsyncSequence, Sendable {
         enum State {
             case notStarted(RowStream)
             // The read stops when the last iterator releases this.
-            case reading(NativeStream)
+            case reading(NativeStream, Direct)
             case ended
         }
 
@@ -46,18 +46,18 @@ public struct RowStream: AsyncSequence, Sendable {
         }
 
         mutating func batch() async throws -> Rows? {
-            let stream: NativeStream
-            switch state {
-            case .ended: return nil
-            case .reading(let begun): stream = begun
-            case .notStarted(let rows):
-                stream = try await rows.start()
-                state = .reading(stream)
+            if case .notStarted(let rows) = state {
+                let stream = try await rows.start()
+                state = .reading(stream, Direct(key: stream.sqlKey(), of: stream))
             }
-            let rows = try await detachable(
-                onCancel: { stream.end() },
-                { try await stream.nextRows() })
-            return rows.map { Rows($0) }
+            guard case .reading(let stream, let direct) = state else { return nil }
+            do {
+                return try await direct.run(.nextRows, reading: { $0.nextRows() })
+            } catch let error as CancellationError {
+                // Also for the copies of this iterator, because a batch may be lost.
+                stream.end()
+                throw error
+            }
         }
 
         mutating func end() {

@@ -16,7 +16,7 @@ public final class Session: Sendable {
 
     init(_ native: NativeSession, _ tracer: Tracer) {
         self.native = native
-        sqlHandle = SqlHandle(key: native.sqlKey(), of: native, tracer)
+        sqlHandle = SqlHandle(direct: Direct(key: native.sqlKey(), of: native), tracer: tracer)
     }
 
     /// Runs any statement; query results are in `rows`. A failed statement usually leaves the
@@ -30,7 +30,7 @@ public final class Session: Sendable {
     ///   - `conflict` if another write changed what the transaction read. Roll back and retry.
     @discardableResult
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {
-        TransactionResult(native: try await sqlHandle.execute(Statement(sql, params)))
+        try await sqlHandle.execute(Statement(sql, params))
     }
 
     /// Runs several statements atomically and returns a result for each.
@@ -38,7 +38,7 @@ public final class Session: Sendable {
     /// - Throws: `QuorumliteError` as for `execute`.
     @discardableResult
     public func executeBatch(_ statements: [Statement]) async throws -> [TransactionResult] {
-        try await sqlHandle.executeBatch(statements).map { TransactionResult(native: $0) }
+        try await sqlHandle.executeBatch(statements)
     }
 
     /// Returns a statement's parameters and columns without running it.

@@ -1,94 +1,121 @@
 internal import QuorumliteFFI
 
-/// The SQL methods of a `Database`, `Transaction` or `Session` (`src/sql.rs`). Only a database uses
-/// the options.
-final class SqlHandle: Sendable {
-    private let key: UInt64
-    // The key is valid only while this is alive.
-    private let native: any Sendable
-    private let database: NativeNode?
-    private let tracer: Tracer
+/// The SQL methods of a `Database`, `Transaction` or `Session` (`src/sql.rs`). Only a database has
+/// options.
+struct SqlHandle: Sendable {
+    let direct: Direct
+    let tracer: Tracer
+    /// Nil in a transaction or session.
+    var database: NativeNode?
 
-    init(key: UInt64, of native: any Sendable, _ tracer: Tracer) {
-        self.key = key
-        self.native = native
-        database = native as? NativeNode
-        self.tracer = tracer
-    }
-
-    func query(_ statement: Statement, _ options: ReadOptions = .init()) async throws -> Rows {
-        let reply = try await tracer.run(statement.sql) {
-            try await send(.query(statement: statement.native, options: options))
-        }
-        guard case .queried(let rows) = reply else { preconditionFailure(mismatch) }
-        return Rows(rows)
-    }
-
-    func queryStream(_ statement: Statement, _ options: ReadOptions = .init()) -> RowStream {
-        RowStream { [self] in
-            let reply = try await self.tracer.run(statement.sql) {
-                try await self.send(.queryStream(statement: statement.native, options: options))
+    /// With `call` as `queryFirst`, the query may stop at its first row.
+    @inline(__always)
+    func query(
+        _ statement: Statement, _ options: ReadOptions? = nil, as call: Request.Call = .query
+    ) async throws -> Rows {
+        try await tracer.run(statement.sql) {
+            try await direct.run(call) {
+                $0.put(statement)
+                $0.put(options)
+            } reading: {
+                $0.queried()
             }
-            guard case .opened(let stream) = reply else { preconditionFailure(mismatch) }
-            return stream
         }
     }
 
-    func execute(_ statement: Statement, _ options: WriteOptions = .init()) async throws -> Written
-    {
-        try await write(statement.sql, .execute(statement: statement.native, options: options))[0]
+    func queryStream(_ statement: Statement, _ options: ReadOptions? = nil) -> RowStream {
+        RowStream {
+            try await tracer.run(statement.sql) {
+                try await direct.run(.queryStream) {
+                    $0.put(statement)
+                    $0.put(options)
+                } reading: {
+                    $0.opened()
+                }
+            }
+        }
+    }
+
+    @inline(__always)
+    func execute(
+        _ statement: Statement, _ options: WriteOptions? = nil
+    ) async throws -> TransactionResult {
+        try await write(statement.sql, .execute) {
+            $0.put(statement)
+            $0.put(options)
+        } reading: {
+            $0.executed()
+        }
     }
 
     func executeBatch(
-        _ statements: [Statement], _ options: WriteOptions = .init()
-    ) async throws -> [Written] {
-        let call = SqlCall.executeBatch(statements: statements.map(\.native), options: options)
-        return try await write(statements.joinedSQL, call)
+        _ statements: [Statement], _ options: WriteOptions? = nil
+    ) async throws -> [TransactionResult] {
+        try await write(statements.joinedSQL, .executeBatch) {
+            $0.put(count: statements.count)
+            for statement in statements { $0.put(statement) }
+            $0.put(options)
+        } reading: {
+            $0.executedBatch()
+        }
     }
 
     func executeMany(
-        _ sql: String, _ rows: [Params], _ options: WriteOptions = .init()
-    ) async throws -> Written {
-        try await write(sql, .executeMany(sql: sql, rows: rows.map(\.native), options: options))[0]
+        _ sql: String, _ rows: [Params], _ options: WriteOptions? = nil
+    ) async throws -> TransactionResult {
+        try await write(sql, .executeMany) {
+            $0.put(sql)
+            $0.put(count: rows.count)
+            for row in rows { $0.put(row) }
+            $0.put(options)
+        } reading: {
+            $0.executed()
+        }
     }
 
-    func commit() async throws {
-        _ = try await write("COMMIT", .commitTransaction)
-    }
-
-    /// Does nothing if the transaction has ended.
-    func rollBack() async throws {
-        _ = try await send(.rollBackTransaction)
-    }
-
-    private func write(_ sql: @autoclosure () -> String, _ call: SqlCall) async throws -> [Written]
-    {
-        let reply: SqlReply = try await tracer.run(sql()) {
+    @inline(__always)
+    private func write<T>(
+        _ sql: @autoclosure () -> String, _ call: Request.Call, _ arguments: Direct.Writer,
+        reading read: (inout Reply) -> T
+    ) async throws -> T {
+        try await tracer.run(sql()) {
             if let database { try checkWrite(database) }
-            return try await send(call)
-        }
-        guard case .executed(let results) = reply else { preconditionFailure(mismatch) }
-        return results
-    }
-
-    /// Suspends only if the call has to wait.
-    private func send(_ call: SqlCall) async throws -> SqlReply {
-        try Task.checkCancellation()
-        let started = try mapErrors {
-            try withExtendedLifetime(native) { try startSql(key: key, call: call) }
-        }
-        switch started {
-        case .finished(let reply): return reply
-        case .pending(let pending):
-            return try await detachable(
-                onCancel: { pending.cancel() },
-                { [native] in
-                    // A write outlives its cancelled caller, and must keep the node open.
-                    defer { withExtendedLifetime(native) {} }
-                    return try await pending.reply()
-                })
+            return try await direct.run(call, arguments, reading: read)
         }
     }
 }
 
-private let mismatch = "the native library is of another version"
+// The life of a transaction.
+extension SqlHandle {
+    /// Begins the first attempt of a transaction in this database.
+    func begin(_ options: TransactionOptions) throws -> SqlHandle {
+        attempt(try direct.count(.begin) { $0.put(options) })
+    }
+
+    func commit() async throws {
+        try await tracer.run("COMMIT") {
+            try await direct.run(.commitTransaction, reading: { $0.done() })
+        }
+    }
+
+    /// Runs even after cancellation. Does nothing if the transaction has ended.
+    func rollBack() async {
+        try? await direct.complete(.rollBackTransaction)
+    }
+
+    /// After a conflict, pauses and begins the next attempt. Returns nil if none is allowed.
+    func retry() async throws -> SqlHandle? {
+        guard try await direct.run(.prepareRetry, reading: { $0.counted() }) == 1 else {
+            return nil
+        }
+        return attempt(try direct.count(.beginAgain))
+    }
+
+    /// The log index of the commit; nil before it.
+    var commitIndex: UInt64? { try? direct.count(.commitIndex) }
+
+    private func attempt(_ key: UInt64?) -> SqlHandle {
+        guard let key else { preconditionFailure(mismatch) }
+        return SqlHandle(direct: Direct(key: key, of: nil), tracer: tracer)
+    }
+}

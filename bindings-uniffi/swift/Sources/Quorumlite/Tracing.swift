@@ -17,13 +17,27 @@ public struct StatementEvent: Sendable {
 final class StatementHook: @unchecked Sendable {
     typealias Function = @Sendable (StatementEvent) throws -> Void
 
-    // Guards `stored`; never held while the function runs.
-    private let lock = NSLock()
+    // Guards `stored`; never held while the function runs. Each statement takes it, and an
+    // `NSLock` costs several times as much on Linux.
+    private let mutex = UnsafeMutablePointer<pthread_mutex_t>.allocate(capacity: 1)
     private var stored: Function?
 
+    init() { pthread_mutex_init(mutex, nil) }
+
+    deinit {
+        pthread_mutex_destroy(mutex)
+        mutex.deallocate()
+    }
+
     var function: Function? {
-        get { lock.withLock { stored } }
-        set { lock.withLock { stored = newValue } }
+        get { locked { stored } }
+        set { locked { stored = newValue } }
+    }
+
+    private func locked<T>(_ body: () -> T) -> T {
+        pthread_mutex_lock(mutex)
+        defer { pthread_mutex_unlock(mutex) }
+        return body()
     }
 }
 
@@ -33,15 +47,15 @@ struct Tracer: Sendable {
     let database: String
 
     /// Runs a statement, and reports it when it has ended.
+    @inline(__always)
     func run<T>(_ sql: @autoclosure () -> String, _ call: () async throws -> T) async throws -> T {
-        guard hook.function != nil else { return try await call() }
-        let began = DispatchTime.now()
+        let began = hook.function == nil ? nil : DispatchTime.now()
         do {
             let result = try await call()
-            report(sql(), began, nil)
+            if let began { report(sql(), began, nil) }
             return result
         } catch {
-            report(sql(), began, error)
+            if let began { report(sql(), began, error) }
             throw error
         }
     }

@@ -6,20 +6,21 @@ internal import QuorumliteFFI
 /// are visible only to itself until it commits. After a failed statement it continues as in SQLite.
 /// Cancelling a statement aborts the transaction.
 public final class Transaction: Sendable {
-    let native: NativeTransaction
-    fileprivate let sqlHandle: SqlHandle
+    let sqlHandle: SqlHandle
 
-    init(_ native: NativeTransaction, _ hook: StatementHook) {
-        self.native = native
+    init(_ sqlHandle: SqlHandle) { self.sqlHandle = sqlHandle }
+
+    /// That of a migration.
+    convenience init(_ native: NativeTransaction, _ hook: StatementHook) {
         let tracer = Tracer(hook: hook, database: native.database())
-        sqlHandle = SqlHandle(key: native.sqlKey(), of: native, tracer)
+        self.init(SqlHandle(direct: Direct(key: native.sqlKey(), of: native), tracer: tracer))
     }
 
     /// The name of its database.
-    public var database: String { native.database() }
+    public var database: String { sqlHandle.tracer.database }
 
     /// The log index of the commit; nil before it. Keep the transaction to read it afterwards.
-    public var index: UInt64? { native.index() }
+    public var index: UInt64? { sqlHandle.commitIndex }
 
     /// Runs a query that sees this transaction's writes.
     ///
@@ -44,7 +45,7 @@ public final class Transaction: Sendable {
     ///
     /// - Throws: `QuorumliteError` as for `query`.
     public func queryOne(_ sql: String, _ params: Params = []) async throws -> Row? {
-        try await query(sql, params).first
+        try await queryFirst(sql, params).first
     }
 
     /// Runs a query and decodes its first row, if there is one: see `Row.decode`.
@@ -53,7 +54,7 @@ public final class Transaction: Sendable {
     public func queryOne<T: Decodable>(
         _ sql: String, _ params: Params = [], as type: T.Type
     ) async throws -> T? {
-        try await query(sql, params).firstRow(as: type)
+        try await queryFirst(sql, params).firstRow(as: type)
     }
 
     /// Runs a query and reads the first column of its first row, as `Row.get` does. Returns nil if
@@ -63,7 +64,11 @@ public final class Transaction: Sendable {
     public func queryValue<T: ValueReadable>(
         _ sql: String, _ params: Params = [], as type: T.Type = T.self
     ) async throws -> T? {
-        try await query(sql, params).firstValue(as: type)
+        try await queryFirst(sql, params).firstValue(as: type)
+    }
+
+    private func queryFirst(_ sql: String, _ params: Params) async throws -> Rows {
+        try await sqlHandle.query(Statement(sql, params), as: .queryFirst)
     }
 
     /// Streams a result of any size. Read it before the transaction ends.
@@ -82,7 +87,7 @@ public final class Transaction: Sendable {
     ///   - `busy` if the write lock was not free in time, or the transaction took too long.
     @discardableResult
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {
-        TransactionResult(native: try await sqlHandle.execute(Statement(sql, params)))
+        try await sqlHandle.execute(Statement(sql, params))
     }
 
     /// Runs several statements atomically and returns a result for each.
@@ -90,7 +95,7 @@ public final class Transaction: Sendable {
     /// - Throws: `QuorumliteError` as for `execute`.
     @discardableResult
     public func executeBatch(_ statements: [Statement]) async throws -> [TransactionResult] {
-        try await sqlHandle.executeBatch(statements).map { TransactionResult(native: $0) }
+        try await sqlHandle.executeBatch(statements)
     }
 
     /// Runs `sql` once with each of `rows` as its parameters, atomically. It takes the write lock.
@@ -99,7 +104,7 @@ public final class Transaction: Sendable {
     /// - Throws: `QuorumliteError` as for `execute`.
     @discardableResult
     public func executeMany(_ sql: String, _ rows: [Params]) async throws -> TransactionResult {
-        TransactionResult(native: try await sqlHandle.executeMany(sql, rows))
+        try await sqlHandle.executeMany(sql, rows)
     }
 
     /// Runs `body` in a savepoint and returns its result. An error or cancellation rolls back to
@@ -112,23 +117,29 @@ public final class Transaction: Sendable {
         isolation: isolated (any Actor)? = #isolation,
         _ body: (Transaction) async throws -> T
     ) async throws -> T {
-        let number = try await cancellable { [native] in
-            try await native.beginSavepoint(cancellation: $0)
-        }
-        // Runs even after cancellation, and is awaited so that later statements follow it.
-        let end = { @Sendable [native] (keep: Bool) in
-            await Task { try await native.endSavepoint(number: number, keep: keep) }.result
-        }
+        let number = try await beginSavepoint()
         let result: T
         do {
             result = try await body(self)
         } catch {
             // If this fails, the transaction cannot commit.
-            _ = await end(false)
+            try? await endSavepoint(number, keep: false)
             throw error
         }
-        if case .failure(let error) = await end(true) { throw QuorumliteError(any: error) }
+        try await endSavepoint(number, keep: true)
         return result
+    }
+
+    private func beginSavepoint() async throws -> UInt64 {
+        try await sqlHandle.direct.run(.beginSavepoint, reading: { $0.counted() })
+    }
+
+    /// Runs even after cancellation, so that later statements follow it.
+    private func endSavepoint(_ number: UInt64, keep: Bool) async throws {
+        try await sqlHandle.direct.complete(.endSavepoint) {
+            $0.put(number: number)
+            $0.put(keep)
+        }
     }
 }
 
@@ -136,49 +147,50 @@ public final class Transaction: Sendable {
 /// must be the same at commit, or the transaction conflicts. Concurrent inserts into one table
 /// therefore do not conflict unless they read their rowids.
 public struct TransactionResult: Sendable {
-    let native: Written
+    let result: ExecuteResult
+    let provisional: NativeTransactionResult?
 
     /// Rows that the statement itself inserted, updated or deleted.
     public var rowsAffected: Int {
-        Int(clamping: native.provisional?.rowsAffected() ?? native.result.rowsAffected)
+        provisional.map { Int(clamping: $0.rowsAffected()) } ?? result.rowsAffected
     }
     /// The rowid that the statement last inserted, or 0. Using `last_insert_rowid()` in SQL instead
     /// causes no conflict.
-    public var lastInsertRowid: Int64 {
-        native.provisional?.lastInsertRowid() ?? native.result.lastInsertRowid
-    }
+    public var lastInsertRowid: Int64 { provisional?.lastInsertRowid() ?? result.lastInsertRowid }
     /// The ID of the statement's transaction in the outbox, once the option `offlineWrites` has
     /// committed it there. The cluster has not confirmed it then.
-    public var outboxId: UInt64? { native.provisional?.outboxId() ?? native.result.outboxId }
+    public var outboxId: UInt64? { provisional?.outboxId() ?? result.outboxId }
     /// The rows of a RETURNING clause.
-    public var rows: Rows { Rows(native.result.rows) }
+    public var rows: Rows { result.rows }
 }
 
-/// Runs `body` in a transaction and commits, retrying conflicts as `attempts` allows.
+/// Runs `body` in a transaction of `database` and commits, retrying conflicts as `options` allow.
 func runTransaction<T: Sendable>(
-    _ attempts: NativeAttempts,
-    _ hook: StatementHook,
+    in database: SqlHandle,
+    _ options: TransactionOptions,
     isolation: isolated (any Actor)? = #isolation,
     _ body: (Transaction) async throws -> T
 ) async throws -> T {
+    // This may be the last reference to the node.
+    defer { withExtendedLifetime(database) {} }
+    var attempt = try database.begin(options)
     while true {
-        let attempt: NativeTransaction
         do {
-            attempt = try attempts.begin()
-        } catch {
-            throw QuorumliteError(any: error)
-        }
-        let transaction = Transaction(attempt, hook)
-        do {
-            let result = try await within(transaction, body)
-            try await transaction.sqlHandle.commit()
+            let transaction = Transaction(attempt)
+            // One that only reads never has the write lock, so no write can wait for it.
+            let result =
+                if options.readOnly == true {
+                    try await body(transaction)
+                } else {
+                    try await within(transaction, body)
+                }
+            try await attempt.commit()
             return result
         } catch {
-            // Runs even after cancellation. A no-op if the commit has ended the transaction.
-            _ = await Task { try? await transaction.sqlHandle.rollBack() }.value
-            guard case QuorumliteError.conflict(_) = error,
-                try await detachable({ try await attempts.prepareRetry(last: attempt) })
+            await attempt.rollBack()
+            guard case QuorumliteError.conflict(_) = error, let next = try await attempt.retry()
             else { throw error }
+            attempt = next
         }
     }
 }

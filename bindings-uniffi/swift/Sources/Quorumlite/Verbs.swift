@@ -148,8 +148,8 @@ extension Database {
         try await query(Statement(sql, params), as: type, options: ReadOptions(consistency: consistency.native, maxStaleness: maxStaleness, timeout: timeout, confirmed: confirmed))
     }
 
-    /// Runs a query and returns its first row, or nil if there is none. The query runs to its end,
-    /// so give it a LIMIT if many rows can match.
+    /// Runs a query and returns its first row, or nil if there is none. The query stops at that
+    /// row.
     ///
     /// ```swift
     /// if let row = try await node.queryOne("SELECT name FROM person WHERE id = ?", [1]) {

@@ -138,8 +138,7 @@ public open class Database internal constructor(internal val native: NativeNode,
     internal override suspend fun query(s: Statement, options: ReadOptions): Rows = sqlHandle.query(s, options)
 
     /**
-     * Runs a query and returns its first row, or null if there is none. The query runs to its end, so give it a LIMIT
-     * if many rows can match.
+     * Runs a query and returns its first row, or null if there is none. The query stops at that row.
      *
      * ```kotlin
      * val name: String? = node.queryOne("SELECT * FROM person WHERE id = ?", 1)?.string("name")
@@ -147,7 +146,7 @@ public open class Database internal constructor(internal val native: NativeNode,
      *
      * @throws QuorumliteException as for [query].
      */
-    internal override suspend fun queryOne(s: Statement, options: ReadOptions): Row? = query(s, options).firstOrNull()
+    internal override suspend fun queryOne(s: Statement, options: ReadOptions): Row? = sqlHandle.queryOne(s, options)
 
     /**
      * Runs a query and returns the first column of its first row, or null if that is NULL or there is no row.
@@ -224,7 +223,7 @@ public open class Database internal constructor(internal val native: NativeNode,
         val handle = open()
         // One that only reads may never suspend, and its own calls are too few to yield.
         if (options.readOnly == true) sqlHandle.direct.cooperate() else checkEnclosing(handle)
-        return runTransaction(sqlHandle.begin(options), tracer, work)
+        return runTransaction(sqlHandle, options, work)
     }
 
     /**

@@ -165,8 +165,7 @@ public abstract class DatabaseVerbs internal constructor() {
         queryOne(s, readOptions(consistency = consistency, maxStaleness = maxStaleness, timeout = timeout, confirmed = confirmed))
 
     /**
-     * Runs a query and returns its first row, or null if there is none. The query runs to its end, so give it a LIMIT
-     * if many rows can match.
+     * Runs a query and returns its first row, or null if there is none. The query stops at that row.
      *
      * ```kotlin
      * val name: String? = node.queryOne("SELECT * FROM person WHERE id = ?", 1)?.string("name")

@@ -49,8 +49,8 @@ internal class Direct(private val key: ULong, @Suppress("unused") private val ow
     }
 
     /**
-     * Runs a call, and suspends only if it has to wait. If the caller is cancelled, a database's write or a commit
-     * continues, and any other call stops.
+     * Runs a call, and suspends only if it has to wait. If the caller is cancelled, a database's write or the end
+     * of a transaction continues, and any other call stops.
      */
     suspend fun <T> await(call: SqlCall, convert: (SqlReply) -> T): T {
         coroutineContext.ensureActive()

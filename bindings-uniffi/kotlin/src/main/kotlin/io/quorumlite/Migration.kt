@@ -110,8 +110,10 @@ internal suspend fun runMigrator(
 
 private suspend fun callFunction(step: MigrationStep.Call, node: Node, migrations: Migrations) {
     val function = checkNotNull(migrations.functions[step.version])
-    val transaction = Transaction(step.transaction, Tracer(node, step.transaction.database()))
-    within(step.transaction) { function(transaction) }
+    val native = step.transaction
+    val sqlHandle = SqlHandle(native.sqlKey(), native, Tracer(node, native.database()))
+    val transaction = Transaction(sqlHandle)
+    within(sqlHandle) { function(transaction) }
 }
 
 private fun failureOf(error: Throwable): MigrationFailure {

@@ -54,7 +54,10 @@ internal class PackedRows(from: io.quorumlite.ffi.Rows) {
     }
 }
 
+private val NO_ROWS = Rows(emptyList(), emptyList())
+
 internal fun rows(from: io.quorumlite.ffi.Rows): Rows {
+    if (from.packed.isEmpty()) return NO_ROWS
     val packed = PackedRows(from)
     val (columns, types) = packed.columns()
     return Rows(columns, List(packed.rowCount) { Row(columns, Array(columns.size) { packed.next() }.asList()) }, types)

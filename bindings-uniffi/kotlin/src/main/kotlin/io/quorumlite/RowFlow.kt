@@ -1,8 +1,11 @@
 package io.quorumlite
 
 import io.quorumlite.ffi.NativeStream
+import io.quorumlite.ffi.SqlCall
+import io.quorumlite.ffi.SqlReply
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.flow
+import kotlinx.coroutines.yield
 
 /** Like [batchFlow], but emits single rows. */
 internal fun rowFlow(open: suspend () -> NativeStream): Flow<Row> = flow {
@@ -13,9 +16,11 @@ internal fun rowFlow(open: suspend () -> NativeStream): Flow<Row> = flow {
 internal fun batchFlow(open: suspend () -> NativeStream): Flow<Rows> = flow {
     val stream = open()
     try {
+        val direct = Direct(stream.sqlKey(), stream)
         while (true) {
-            val rows = detachable({ stream.end() }) { stream.nextRows()?.let(::rows) } ?: break
-            emit(rows)
+            emit(direct.await(SqlCall.NextRows) { (it as? SqlReply.Queried)?.rows?.let(::rows) } ?: break)
+            // The next batch may be ready without a wait.
+            yield()
         }
     } finally {
         stream.end()

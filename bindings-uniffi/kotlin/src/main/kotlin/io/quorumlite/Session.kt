@@ -44,7 +44,7 @@ public class Session internal constructor(private val native: NativeSession, tra
     public suspend fun execute(sql: String, params: Map<String, Any?>): TransactionResult =
         execute(Statement(sql, params))
 
-    internal suspend fun execute(s: Statement): TransactionResult = sqlHandle.execute(s, DEFAULT_WRITE, ::transactionResult)
+    internal suspend fun execute(s: Statement): TransactionResult = sqlHandle.execute(s, null, ::transactionResult)
 
     /**
      * Runs several statements atomically and returns a result for each.
@@ -52,7 +52,7 @@ public class Session internal constructor(private val native: NativeSession, tra
      * @throws QuorumliteException as for [execute].
      */
     public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> =
-        sqlHandle.executeBatch(statements, DEFAULT_WRITE, ::transactionResult)
+        sqlHandle.executeBatch(statements, null, ::transactionResult)
 
     /**
      * Returns a statement's parameters and columns without running it.

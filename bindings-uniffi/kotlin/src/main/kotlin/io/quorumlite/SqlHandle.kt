@@ -11,29 +11,34 @@ import io.quorumlite.ffi.WriteOptions
 import io.quorumlite.ffi.Written
 import kotlinx.coroutines.flow.Flow
 
-internal val DEFAULT_READ = ReadOptions()
-internal val DEFAULT_WRITE = WriteOptions()
-
 /**
- * The SQL methods of a [Database], [Transaction] or [Session] (`src/sql.rs`). Only a database uses the options.
+ * The SQL methods of a [Database], [Transaction] or [Session] (`src/sql.rs`). Only a database has options.
  *
- * @param native the object that `key` names.
+ * @param owner the object that `key` names, or the handle from which an attempt began, which keeps the node open.
  * @param checkOpen throws if the handle is closed.
  */
-internal class SqlHandle(key: ULong, native: Any, private val tracer: Tracer, private val checkOpen: () -> Unit = {}) {
-    val direct = Direct(key, native)
-    private val database = native as? NativeNode
+internal class SqlHandle(
+    val key: ULong,
+    owner: Any,
+    val tracer: Tracer,
+    private val checkOpen: () -> Unit = {},
+) {
+    val direct = Direct(key, owner)
+    private val database = owner as? NativeNode
 
-    suspend fun query(s: Statement, options: ReadOptions): Rows {
-        val call = SqlCall.Query(statement(s), options)
-        return tracer.trace({ s.sql }) {
+    suspend fun query(s: Statement, options: ReadOptions?): Rows = read(s.sql, SqlCall.Query(statement(s), options))
+
+    suspend fun queryOne(s: Statement, options: ReadOptions?): Row? =
+        read(s.sql, SqlCall.QueryFirst(statement(s), options)).firstOrNull()
+
+    private suspend fun read(sql: String, call: SqlCall): Rows =
+        tracer.trace({ sql }) {
             checkOpen()
             direct.cooperate()
             direct.await(call) { rows((it as SqlReply.Queried).rows) }
         }
-    }
 
-    fun queryStream(s: Statement, options: ReadOptions): Flow<Row> {
+    fun queryStream(s: Statement, options: ReadOptions?): Flow<Row> {
         // Convert now: the caller may change its list or map before collecting.
         val call = SqlCall.QueryStream(statement(s), options)
         return rowFlow {
@@ -44,22 +49,40 @@ internal class SqlHandle(key: ULong, native: Any, private val tracer: Tracer, pr
         }
     }
 
-    suspend fun <R> execute(s: Statement, options: WriteOptions, convert: (Written) -> R): R {
+    suspend fun <R> execute(s: Statement, options: WriteOptions?, convert: (Written) -> R): R {
         val call = SqlCall.Execute(statement(s), options)
-        return tracer.trace({ s.sql }) { write(call, convert).single() }
+        return tracer.trace({ s.sql }) { write(call) { convert((it as SqlReply.Executed).result) } }
     }
 
-    suspend fun <R> executeBatch(batch: List<Statement>, options: WriteOptions, convert: (Written) -> R): List<R> {
+    suspend fun <R> executeBatch(batch: List<Statement>, options: WriteOptions?, convert: (Written) -> R): List<R> {
         val checked = statements(batch)
-        return tracer.trace({ sqlOf(checked) }) { write(SqlCall.ExecuteBatch(checked, options), convert) }
+        return tracer.trace({ sqlOf(checked) }) {
+            write(SqlCall.ExecuteBatch(checked, options)) { (it as SqlReply.ExecutedBatch).results.map(convert) }
+        }
     }
 
-    suspend fun <R> executeMany(sql: String, rows: Iterable<Any>, options: WriteOptions, convert: (Written) -> R): R {
+    suspend fun <R> executeMany(sql: String, rows: Iterable<Any>, options: WriteOptions?, convert: (Written) -> R): R {
         val call = SqlCall.ExecuteMany(text(sql, "sql"), parameterRows(rows), options)
-        return tracer.trace({ sql }) { write(call, convert).single() }
+        return tracer.trace({ sql }) { write(call) { convert((it as SqlReply.Executed).result) } }
     }
 
-    fun begin(options: TransactionOptions): DirectReply.Begun = direct.call(DirectRequest.Begin(options)) as DirectReply.Begun
+    /** Begins the first attempt of a transaction in this database. The caller must [release] it. */
+    fun begin(options: TransactionOptions): SqlHandle = attempt(DirectRequest.Begin(options))
+
+    /** After a conflict, pauses and begins the next attempt. Returns null if none is allowed. */
+    suspend fun retry(): SqlHandle? {
+        val isAllowed = direct.await(SqlCall.PrepareRetry) { (it as SqlReply.Counted).count == 1uL }
+        return if (isAllowed) attempt(DirectRequest.BeginAgain) else null
+    }
+
+    private fun attempt(request: DirectRequest): SqlHandle =
+        SqlHandle((direct.call(request) as DirectReply.Counted).count.toULong(), this, tracer)
+
+    /** The log index of the commit; null before it. */
+    fun commitIndex(): Long? = (direct.call(DirectRequest.CommitIndex) as? DirectReply.Counted)?.count
+
+    /** Ends the key of an attempt, and returns its [commitIndex]. Later calls throw `CONFIG_TRANSACTION_OVER`. */
+    fun release(): Long? = (direct.call(DirectRequest.Release) as? DirectReply.Counted)?.count
 
     suspend fun commit() {
         tracer.trace({ "COMMIT" }) { direct.await(SqlCall.CommitTransaction) {} }
@@ -70,11 +93,11 @@ internal class SqlHandle(key: ULong, native: Any, private val tracer: Tracer, pr
         direct.await(SqlCall.RollBackTransaction) {}
     }
 
-    private suspend fun <R> write(call: SqlCall, convert: (Written) -> R): List<R> {
+    private suspend fun <R> write(call: SqlCall, convert: (SqlReply) -> R): R {
         checkOpen()
         // A database's write suspends anyway, and yielding first would let a later one overtake it.
         if (database != null) checkEnclosing(database) else direct.cooperate()
-        return direct.await(call) { (it as SqlReply.Executed).results.map(convert) }
+        return direct.await(call, convert)
     }
 }
 

@@ -1,8 +1,9 @@
 package io.quorumlite
 
-import io.quorumlite.ffi.DirectReply
-import io.quorumlite.ffi.NativeTransaction
 import io.quorumlite.ffi.NativeTransactionResult
+import io.quorumlite.ffi.SqlCall
+import io.quorumlite.ffi.SqlReply
+import io.quorumlite.ffi.TransactionOptions
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.withContext
@@ -14,17 +15,22 @@ import kotlinx.coroutines.withContext
  * visible only to itself until it commits. After a failed statement it continues as in SQLite.
  * Cancelling a statement aborts the transaction.
  */
-public class Transaction internal constructor(
-    private val native: NativeTransaction,
-    private val tracer: Tracer,
-    internal val sqlHandle: SqlHandle = SqlHandle(native.sqlKey(), native, tracer),
-) {
+public class Transaction internal constructor(private val sqlHandle: SqlHandle) {
+    // Guarded by `sqlHandle`.
+    private var isReleased = false
+    private var finalIndex: Long? = null
 
     /** The name of its database. */
-    public val database: String get() = tracer.database
+    public val database: String get() = sqlHandle.tracer.database
 
     /** The log index of the commit; null before it. Keep the transaction to read it afterwards. */
-    public val index: Long? get() = native.index()?.toLong()
+    public val index: Long? get() = synchronized(sqlHandle) { if (isReleased) finalIndex else sqlHandle.commitIndex() }
+
+    internal fun release(): Unit =
+        synchronized(sqlHandle) {
+            finalIndex = sqlHandle.release()
+            isReleased = true
+        }
 
     /**
      * Runs a query that sees this transaction's writes.
@@ -43,7 +49,7 @@ public class Transaction internal constructor(
     public suspend fun query(sql: String, params: Map<String, Any?>): Rows =
         query(Statement(sql, params))
 
-    internal suspend fun query(s: Statement): Rows = sqlHandle.query(s, DEFAULT_READ)
+    internal suspend fun query(s: Statement): Rows = sqlHandle.query(s, null)
 
     /**
      * Runs a query and returns its first row, or null if there is none.
@@ -58,7 +64,7 @@ public class Transaction internal constructor(
     /** Returns the first row, with named parameters. */
     public suspend fun queryOne(sql: String, params: Map<String, Any?>): Row? = queryOne(Statement(sql, params))
 
-    internal suspend fun queryOne(s: Statement): Row? = query(s).firstOrNull()
+    internal suspend fun queryOne(s: Statement): Row? = sqlHandle.queryOne(s, null)
 
     /**
      * Runs a query and returns the first column of its first row, or null if that is NULL or there is no row.
@@ -91,7 +97,7 @@ public class Transaction internal constructor(
     public fun queryStream(sql: String, params: Map<String, Any?>): Flow<Row> =
         queryStream(Statement(sql, params))
 
-    internal fun queryStream(s: Statement): Flow<Row> = sqlHandle.queryStream(s, DEFAULT_READ)
+    internal fun queryStream(s: Statement): Flow<Row> = sqlHandle.queryStream(s, null)
 
     /**
      * Runs a write.
@@ -112,7 +118,7 @@ public class Transaction internal constructor(
     public suspend fun execute(sql: String, params: Map<String, Any?>): TransactionResult =
         execute(Statement(sql, params))
 
-    internal suspend fun execute(s: Statement): TransactionResult = sqlHandle.execute(s, DEFAULT_WRITE, ::transactionResult)
+    internal suspend fun execute(s: Statement): TransactionResult = sqlHandle.execute(s, null, ::transactionResult)
 
     /**
      * Runs several statements atomically and returns a result for each.
@@ -120,7 +126,7 @@ public class Transaction internal constructor(
      * @throws QuorumliteException as for [execute].
      */
     public suspend fun executeBatch(statements: List<Statement>): List<TransactionResult> =
-        sqlHandle.executeBatch(statements, DEFAULT_WRITE, ::transactionResult)
+        sqlHandle.executeBatch(statements, null, ::transactionResult)
 
     /**
      * Runs [sql] once with each of [rows] as its parameters, atomically. It takes the write lock. The result has the
@@ -130,7 +136,7 @@ public class Transaction internal constructor(
      * @throws QuorumliteException as for [execute].
      */
     public suspend fun executeMany(sql: String, rows: Iterable<Any>): TransactionResult =
-        sqlHandle.executeMany(sql, rows, DEFAULT_WRITE, ::transactionResult)
+        sqlHandle.executeMany(sql, rows, null, ::transactionResult)
 
     /**
      * Runs [work] in a savepoint and returns its result. An error or cancellation rolls back to the
@@ -140,9 +146,9 @@ public class Transaction internal constructor(
      * @throws QuorumliteException.Config if savepoints overlap instead of nesting (`CONFIG_INVALID`).
      */
     public suspend fun <T> savepoint(work: suspend (Transaction) -> T): T {
-        val number = cancellable { native.beginSavepoint(it) }
+        val number = sqlHandle.direct.await(SqlCall.BeginSavepoint) { (it as SqlReply.Counted).count }
         suspend fun end(keep: Boolean) =
-            withContext(NonCancellable) { detachable { native.endSavepoint(number, keep) } }
+            withContext(NonCancellable) { sqlHandle.direct.await(SqlCall.EndSavepoint(number, keep)) {} }
         val result =
             try {
                 work(this)
@@ -187,27 +193,27 @@ public class TransactionResult internal constructor(
     public val rows: Rows get() = result.rows
 }
 
-/** Runs [work] in a transaction and commits, retrying conflicts as the attempts of [begun] allow. */
+/** Runs [work] in a transaction of [database] and commits, retrying conflicts as [options] allow. */
 internal suspend fun <T> runTransaction(
-    begun: DirectReply.Begun,
-    tracer: Tracer,
+    database: SqlHandle,
+    options: TransactionOptions,
     work: suspend (Transaction) -> T,
 ): T {
-    val attempts = begun.attempts
-    var attempt = begun.transaction
-    var key = begun.key
+    var attempt = database.begin(options)
     while (true) {
-        val transaction = Transaction(attempt, tracer, SqlHandle(key, attempt, tracer))
+        val transaction = Transaction(attempt)
         try {
-            val result = within(attempt) { work(transaction) }
-            transaction.sqlHandle.commit()
+            // One that only reads never has the write lock, so no write can wait for it.
+            val result = if (options.readOnly == true) work(transaction) else within(attempt) { work(transaction) }
+            attempt.commit()
             return result
         } catch (e: Throwable) {
             // A no-op if the commit has ended the transaction.
-            withContext(NonCancellable) { transaction.sqlHandle.rollBack() }
-            if (e !is QuorumliteException.Conflict || !detachable { attempts.prepareRetry(attempt) }) throw e
+            withContext(NonCancellable) { attempt.rollBack() }
+            if (e !is QuorumliteException.Conflict) throw e
+            attempt = attempt.retry() ?: throw e
+        } finally {
+            transaction.release()
         }
-        attempt = mapErrors { attempts.begin() }
-        key = attempt.sqlKey()
     }
 }

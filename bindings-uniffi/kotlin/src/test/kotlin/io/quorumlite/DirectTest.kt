@@ -13,6 +13,8 @@ import org.junit.jupiter.api.Assertions.assertTrue
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.io.TempDir
 
+private const val NUMBERS = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c"
+
 internal class DirectTest {
     @Test
     fun `brief reads do not suspend, yet a loop of them shares its thread`(@TempDir dir: Path) = test {
@@ -36,6 +38,22 @@ internal class DirectTest {
             }
             assertTrue(count < 1000, "$count")
             loop.cancelAndJoin()
+        }
+    }
+
+    @Test
+    fun `a loop over a stream shares its thread`(@TempDir dir: Path) = test {
+        standalone(dir) { node ->
+            launch(start = CoroutineStart.UNDISPATCHED) { node.queryStream(NUMBERS).collect { } }.cancelAndJoin()
+            assertEquals(1, node.query("SELECT 1").size)
+        }
+    }
+
+    @Test
+    fun `a query for one row stops there`(@TempDir dir: Path) = test {
+        standalone(dir) { node ->
+            assertEquals(1L, node.queryValue<Long>(NUMBERS))
+            assertEquals(1L, node.transaction<Long?>(readOnly = true) { it.queryOne(NUMBERS)?.long(0) })
         }
     }
 

@@ -97,8 +97,8 @@ public open class AsyncDatabase(private val database: Database) {
         calls.promise { database.query(statement, options.consistency, options.maxStaleness.toKotlin(), options.timeout.toKotlin(), options.confirmed) }
 
     /**
-     * Runs a query and returns its first row, or null if there is none. The query runs to its
-     * end, so give it a LIMIT if many rows can match. See [Database.queryOne].
+     * Runs a query and returns its first row, or null if there is none. The query stops at that
+     * row. See [Database.queryOne].
      */
     public fun queryOne(sql: String, vararg params: Any?): CompletableFuture<Row?> =
         queryOne(Statement(sql, params.asList()))
