@@ -17,15 +17,15 @@ extension Row {
     ///
     /// - Throws: `DecodingError`, which names the column and has the property in its coding path.
     public func decode<T: Decodable>(_ type: T.Type = T.self) throws -> T {
-        try RowDecoder(row: self, positions: ColumnPositions()).decode(type)
+        try RowDecoder(values: values, positions: ColumnPositions(columns)).decode(type)
     }
 }
 
 extension Rows {
     /// Decodes every row: see `Row.decode`.
     public func decode<T: Decodable>(_ type: T.Type = T.self) throws -> [T] {
-        let positions = ColumnPositions()
-        return try map { try RowDecoder(row: $0, positions: positions).decode(type) }
+        let positions = ColumnPositions(columns)
+        return try values.map { try RowDecoder(values: $0, positions: positions).decode(type) }
     }
 
     func firstRow<T: Decodable>(as type: T.Type) throws -> T? {
@@ -36,26 +36,41 @@ extension Rows {
 
 /// The column of each key, which is the same in all rows of a result.
 private final class ColumnPositions {
-    private var known: [String: Int?] = [:]
+    let columns: [String]
+    // Each row asks for the same keys in the same order, so the search starts at the latest one.
+    // That is several times faster than hashing.
+    private var known: [(key: String, position: Int?)] = []
+    private var latest = 0
 
-    func position(of key: String, in row: Row) -> Int? {
-        if let position = known[key] { return position }
+    init(_ columns: [String]) { self.columns = columns }
+
+    func position(of key: String) -> Int? {
+        let known = known
+        var index = latest
+        for _ in known.indices {
+            if known[index].key == key {
+                latest = index
+                return known[index].position
+            }
+            index = index + 1 == known.count ? 0 : index + 1
+        }
         let position =
-            row.position(of: key)
-            ?? row.columns.firstIndex { $0.lowercased().filter { $0 != "_" } == key.lowercased() }
-        known[key] = .some(position)
+            Row(columns: columns, values: []).position(of: key)
+            ?? columns.firstIndex { $0.lowercased().filter { $0 != "_" } == key.lowercased() }
+        self.known.append((key, position))
         return position
     }
 }
 
+/// Small enough for `any Decoder` to hold it without an allocation.
 private struct RowDecoder: Decoder {
-    let row: Row
+    let values: [Value]
     let positions: ColumnPositions
     var codingPath: [any CodingKey] { [] }
     var userInfo: [CodingUserInfoKey: Any] { [:] }
 
     func decode<T: Decodable>(_ type: T.Type) throws -> T {
-        if row.values.count == 1, let scalar = try onlyColumn().scalar(type) { return scalar }
+        if values.count == 1, let scalar = try onlyColumn().scalar(type) { return scalar }
         return try T(from: self)
     }
 
@@ -70,25 +85,47 @@ private struct RowDecoder: Decoder {
     func singleValueContainer() throws -> any SingleValueDecodingContainer { try onlyColumn() }
 
     private func onlyColumn() throws -> ValueDecoder {
-        guard row.values.count == 1 else {
-            let message = "a single value needs a row with one column, not \(row.values.count)"
+        guard values.count == 1 else {
+            let message = "a single value needs a row with one column, not \(values.count)"
             throw DecodingError.dataCorrupted(.init(codingPath: [], debugDescription: message))
         }
-        return ValueDecoder(value: row[0], column: row.columns[0], key: nil)
+        return ValueDecoder(value: values[0], column: positions.columns[0], key: nil)
     }
 }
 
 private struct Columns<Key: CodingKey>: KeyedDecodingContainerProtocol {
     let decoder: RowDecoder
     var codingPath: [any CodingKey] { [] }
-    var allKeys: [Key] { decoder.row.columns.compactMap { Key(stringValue: $0) } }
+    var allKeys: [Key] { decoder.positions.columns.compactMap { Key(stringValue: $0) } }
 
     func contains(_ key: Key) -> Bool { position(key) != nil }
 
-    func decodeNil(forKey key: Key) throws -> Bool { try column(key).decodeNil() }
+    func decodeNil(forKey key: Key) throws -> Bool { try (value(key) ?? column(key).value).isNull }
 
     func decode<T: Decodable>(_ type: T.Type, forKey key: Key) throws -> T {
         try column(key).decode(type)
+    }
+
+    // Shortcuts for the common types, which need no casts. The long way reports their errors.
+
+    func decode(_ type: Int.Type, forKey key: Key) throws -> Int {
+        try value(key)?.int ?? column(key).decode(type)
+    }
+
+    func decode(_ type: Int64.Type, forKey key: Key) throws -> Int64 {
+        try value(key)?.int64 ?? column(key).decode(type)
+    }
+
+    func decode(_ type: Double.Type, forKey key: Key) throws -> Double {
+        try value(key)?.double ?? column(key).decode(type)
+    }
+
+    func decode(_ type: String.Type, forKey key: Key) throws -> String {
+        try value(key)?.string ?? column(key).decode(type)
+    }
+
+    func decode(_ type: Bool.Type, forKey key: Key) throws -> Bool {
+        try value(key).flatMap(Bool.init(quorumliteValue:)) ?? column(key).decode(type)
     }
 
     func nestedContainer<Nested>(keyedBy type: Nested.Type, forKey key: Key) throws
@@ -105,17 +142,17 @@ private struct Columns<Key: CodingKey>: KeyedDecodingContainerProtocol {
 
     func superDecoder(forKey key: Key) throws -> any Decoder { try column(key) }
 
-    private func position(_ key: Key) -> Int? {
-        decoder.positions.position(of: key.stringValue, in: decoder.row)
-    }
+    private func position(_ key: Key) -> Int? { decoder.positions.position(of: key.stringValue) }
+
+    private func value(_ key: Key) -> Value? { position(key).map { decoder.values[$0] } }
 
     private func column(_ key: Key) throws -> ValueDecoder {
+        let columns = decoder.positions.columns
         guard let position = position(key) else {
-            let error = ColumnError.noSuchColumn(key.stringValue, columns: decoder.row.columns)
+            let error = ColumnError.noSuchColumn(key.stringValue, columns: columns)
             throw DecodingError.keyNotFound(
                 key, .init(codingPath: [], debugDescription: error.description))
         }
-        return ValueDecoder(
-            value: decoder.row[position], column: decoder.row.columns[position], key: key)
+        return ValueDecoder(value: decoder.values[position], column: columns[position], key: key)
     }
 }

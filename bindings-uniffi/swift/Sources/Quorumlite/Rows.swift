@@ -22,10 +22,11 @@ public struct Rows: Sendable, Hashable {
 }
 
 extension Rows: RandomAccessCollection {
-    public var startIndex: Int { 0 }
-    public var endIndex: Int { values.count }
+    @inlinable public var startIndex: Int { 0 }
+    @inlinable public var endIndex: Int { values.count }
 
     /// Traps if the index is out of range, like an array.
+    @inlinable
     public subscript(position: Int) -> Row { Row(columns: columns, values: values[position]) }
 }
 
@@ -45,8 +46,14 @@ public struct Row: Sendable, Hashable {
     /// The values, in the order of the columns.
     public let values: [Value]
 
+    @usableFromInline
+    init(columns: [String], values: [Value]) {
+        self.columns = columns
+        self.values = values
+    }
+
     /// Traps if the index is out of range, like an array.
-    public subscript(column: Int) -> Value { values[column] }
+    @inlinable public subscript(column: Int) -> Value { values[column] }
 
     /// The value of the first column of that name; nil if there is none. A NULL is `Value.null`.
     public subscript(column: String) -> Value? { position(of: column).map { values[$0] } }
@@ -55,6 +62,7 @@ public struct Row: Sendable, Hashable {
     /// `let id: Int = try row.get("id")`, or `try row.get("name", as: String?.self)` to allow NULL.
     ///
     /// - Throws: `ColumnError`.
+    @inlinable
     public func get<T: ValueReadable>(_ column: String, as type: T.Type = T.self) throws -> T {
         guard let position = position(of: column) else {
             throw ColumnError.noSuchColumn(column, columns: columns)
@@ -65,6 +73,7 @@ public struct Row: Sendable, Hashable {
     /// The value at a zero-based column index, as a Swift type.
     ///
     /// - Throws: `ColumnError`.
+    @inlinable
     public func get<T: ValueReadable>(_ column: Int, as type: T.Type = T.self) throws -> T {
         guard values.indices.contains(column) else {
             throw ColumnError.noSuchColumn(String(column), columns: columns)
@@ -73,8 +82,9 @@ public struct Row: Sendable, Hashable {
     }
 
     // Compares bytes, because `==` treats canonically equivalent names as equal.
+    @usableFromInline
     func position(of column: String) -> Int? {
-        columns.firstIndex { $0.utf8.elementsEqual(column.utf8) }
+        columns.firstIndex { $0.hasBytes(of: column) }
             ?? columns.firstIndex {
                 $0.utf8.elementsEqual(column.utf8) { lowercased($0) == lowercased($1) }
             }
@@ -85,13 +95,22 @@ public struct Row: Sendable, Hashable {
         (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(byte) ? byte | 0x20 : byte
     }
 
-    private func read<T: ValueReadable>(_ position: Int) throws -> T {
+    @inlinable
+    func read<T: ValueReadable>(_ position: Int) throws -> T {
         let value = values[position]
         guard let read = T(quorumliteValue: value) else {
             throw ColumnError.notOfType(
                 columns[position], type: String(describing: T.self), found: value.typeName)
         }
         return read
+    }
+}
+
+extension String {
+    fileprivate func hasBytes(of other: String) -> Bool {
+        guard utf8.count == other.utf8.count else { return false }
+        var (text, other) = (self, other)
+        return text.withUTF8 { bytes in other.withUTF8 { $0.elementsEqual(bytes) } }
     }
 }
 

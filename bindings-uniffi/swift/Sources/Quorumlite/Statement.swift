@@ -20,6 +20,7 @@ public enum Params: Sendable, Hashable {
 }
 
 extension Params: ExpressibleByArrayLiteral, ExpressibleByDictionaryLiteral {
+    @inlinable
     public init(arrayLiteral values: (any ValueConvertible)?...) {
         self = .positional(values.map { $0?.quorumliteValue ?? .null })
     }

@@ -25,8 +25,9 @@ extension Value: ValueConvertible, ValueReadable {
 public protocol SignedStorable: FixedWidthInteger, ValueConvertible, ValueReadable {}
 
 extension SignedStorable {
-    public var quorumliteValue: Value { .integer(Int64(self)) }
+    @inlinable public var quorumliteValue: Value { .integer(Int64(self)) }
 
+    @inlinable
     public init?(quorumliteValue value: Value) {
         guard case .integer(let v) = value else { return nil }
         self.init(exactly: v)
@@ -44,8 +45,9 @@ extension UInt32: SignedStorable {}
 
 /// Stored as the integers 1 and 0.
 extension Bool: ValueConvertible, ValueReadable {
-    public var quorumliteValue: Value { .integer(self ? 1 : 0) }
+    @inlinable public var quorumliteValue: Value { .integer(self ? 1 : 0) }
 
+    @inlinable
     public init?(quorumliteValue value: Value) {
         switch value {
         case .integer(0): self = false
@@ -56,8 +58,9 @@ extension Bool: ValueConvertible, ValueReadable {
 }
 
 extension Double: ValueConvertible, ValueReadable {
-    public var quorumliteValue: Value { .real(self) }
+    @inlinable public var quorumliteValue: Value { .real(self) }
 
+    @inlinable
     public init?(quorumliteValue value: Value) {
         guard case .real(let v) = value else { return nil }
         self = v
@@ -69,8 +72,9 @@ extension Float: ValueConvertible {
 }
 
 extension String: ValueConvertible, ValueReadable {
-    public var quorumliteValue: Value { .text(self) }
+    @inlinable public var quorumliteValue: Value { .text(self) }
 
+    @inlinable
     public init?(quorumliteValue value: Value) {
         guard case .text(let v) = value else { return nil }
         self = v
@@ -170,10 +174,11 @@ extension Array: ValueConvertible, ValueReadable where Element: BlobElement {
 
 /// Nil is NULL.
 extension Optional: ValueConvertible where Wrapped: ValueConvertible {
-    public var quorumliteValue: Value { self?.quorumliteValue ?? .null }
+    @inlinable public var quorumliteValue: Value { self?.quorumliteValue ?? .null }
 }
 
 extension Optional: ValueReadable where Wrapped: ValueReadable {
+    @inlinable
     public init?(quorumliteValue value: Value) {
         if case .null = value {
             self = .none

@@ -103,4 +103,22 @@ final class DecodingTests: NodeTestCase {
             XCTAssertTrue(error is DecodingError)
         }
     #endif
+
+    func testRowsMayAskForTheirKeysInAnyOrder() throws {
+        struct Choice: Decodable {
+            enum Keys: CodingKey { case first, a, b, absent }
+            let numbers: [Int?]
+
+            init(from decoder: any Decoder) throws {
+                let row = try decoder.container(keyedBy: Keys.self)
+                let startsWithA = try row.decode(Bool.self, forKey: .first)
+                let keys: [Keys] = startsWithA ? [.a, .a, .b] : [.absent, .b, .a]
+                numbers = try keys.map { try row.decodeIfPresent(Int.self, forKey: $0) }
+            }
+        }
+        let rows = Rows(
+            columns: ["b", "first", "a"], values: [[1, 1, 2], [3, 0, 4], [5, 1, nil]])
+        let expected: [[Int?]] = [[2, 2, 1], [nil, 3, 4], [nil, nil, 5]]
+        XCTAssertEqual(try rows.decode(Choice.self).map(\.numbers), expected)
+    }
 }
