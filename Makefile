@@ -131,7 +131,8 @@ check-proto: ## Check that the Rust code for the .proto files is up to date
 check-tools: python-build $(TOOLS)/cargo-deb ## Test the generators, the lints and the packaging scripts
 	$(BIN)/python -m pytest --quiet tests/apps/soak tools/packaging docs/site tools/codegen tools/lint
 
-check-benchmarks: ## Test the benchmarks
+check-benchmarks: $(STAMPS)/python-tools ## Test the benchmarks
+	$(BIN)/python -m pytest --quiet $(FEATURES)
 	cargo test $(BENCH_CARGO) $(BENCHMARKS)/Cargo.toml --workspace
 
 check-benchmarks-lint: ## Lint the benchmarks

@@ -54,13 +54,15 @@ bench-worker-node: $(STAMPS)/node
 	node bindings-node/scripts/native.mjs --library $(call release_library,quorumlite_node)
 	cd $(FEATURES)/node && npm install --silent --no-package-lock --ignore-scripts
 
-bench-worker-jvm: kotlin-build
-	$(MVN) $(DRIVERS_POM) compile
+# The next kotlin-build replaces this package too.
+bench-worker-jvm:
+	rm -rf $(KOTLIN)/target
+	cd $(KOTLIN) && $(MVN) install -Dmaven.test.skip -Dquorumlite.profile=prebuilt-release
+	$(MVN) $(DRIVERS_POM) -pl jdbc compile
 	cd $(FEATURES)/jvm && $(MVN) compile dependency:build-classpath -Dmdep.outputFile=target/class-path
 
 bench-worker-swift:
-	BINDGEN=$(TARGET)/release/uniffi-bindgen $(SWIFT)/generate.sh $(SWIFT)/Generated \
-		$$(rustc --print host-tuple) $(TARGET)/release/libquorumlite_uniffi.a
+	$(SWIFT)/generate.sh $(SWIFT)/Generated $$(rustc --print host-tuple) $(TARGET)/release/libquorumlite_uniffi.a
 	$(SWIFT_RUN) swift build -c release --package-path $(FEATURES)/swift --scratch-path $(TARGET)/swift/benchmarks
 
 # ---- Other benchmarks

@@ -1,7 +1,8 @@
 #!/bin/sh
 # Builds the native library and generates the Kotlin half of it; called by Maven.
 #   native.sh PROFILE OUT
-# OUT/kotlin/ gets the sources, OUT/resources/ the library. The profile `prebuilt` uses the output of `make rust-build`.
+# OUT/kotlin/ gets the sources, OUT/resources/ the library. The profile `prebuilt` uses the output of `make rust-build`,
+# and `prebuilt-release` that of `make bench-libraries`.
 set -eu
 profile=$1
 out=$2
@@ -23,7 +24,8 @@ case $profile in
     release) cargo build --locked --quiet --release --package quorumlite-uniffi --lib; built=release ;;
     debug) cargo build --locked --quiet --package quorumlite-uniffi --lib; built=debug ;;
     prebuilt) built=debug ;;
-    *) echo "the profile is release, debug or prebuilt, not $profile" >&2; exit 1 ;;
+    prebuilt-release) built=release ;;
+    *) echo "the profile is release, debug, prebuilt or prebuilt-release, not $profile" >&2; exit 1 ;;
 esac
 target=$(cargo metadata --locked --quiet --no-deps --format-version 1 |
     sed 's/.*"target_directory":"\([^"]*\)".*/\1/')

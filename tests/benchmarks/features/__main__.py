@@ -9,44 +9,15 @@ import shlex
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 import results
 import timing
 from dataset import SIZES, Dataset
-from interfaces import HERE, Interface, all_interfaces
+from interfaces import ROOT, Interface, all_interfaces
 from results import Result
-from timing import Effort, Timing
 from worker import WorkerError
-
-
-@dataclass(frozen=True)
-class Failure:
-    reason: str
-
-
-def measure_features(
-    interface: Interface, dataset: Dataset, wanted: Sequence[str] | None, effort: Effort
-) -> Iterator[tuple[str, Timing | Failure]]:
-    """Yield each feature with its outcome. After a failure, a new worker continues."""
-    tried: set[str] = set()
-    while True:
-        feature = None
-        try:
-            with interface.start(dataset) as workers:
-                offered, *_ = [worker.features() for worker in set(workers.values())]
-                for feature in offered:
-                    if feature not in tried and (wanted is None or feature in wanted):
-                        tried.add(feature)
-                        yield feature, timing.measure(workers, feature, effort, interface.compiles)
-                feature = None
-            return
-        except WorkerError as error:
-            yield feature or "opening or closing", Failure(str(error))
-            if feature is None:
-                return
 
 
 def absolute(path: str) -> Path:
@@ -69,7 +40,7 @@ def parse_options() -> tuple[argparse.Namespace, dict[str, Interface]]:
     add("--show", type=Path, metavar="FILE", help="print the results of an earlier --json")
     add("--python", type=absolute, default=sys.executable, help="one with the package (this one)")
     add("--tool", type=absolute, help="the quorumlite program (the one beside that Python)")
-    add("--target", type=absolute, default=HERE.parents[2] / "target", help="Cargo's directory")
+    add("--target", type=absolute, default=ROOT / "target", help="Cargo's directory")
     add("--dir", type=absolute, help="on the disk to measure; keeps the data (TARGET/features)")
     add(
         "--worker",
@@ -107,9 +78,9 @@ def measure_all(
             dataset = Dataset(options.dir, Path(scratch), SIZES[size], options.tool)
             for name, interface in interfaces.items():
                 began = time.monotonic()
-                for feature, it in measure_features(interface, dataset, options.features, effort):
-                    if isinstance(it, Failure):
-                        failures.append(f"FAILED: {name}, {feature}, {size}: {it.reason}")
+                for feature, it in interface.measure(dataset, options.features, effort):
+                    if isinstance(it, WorkerError):
+                        failures.append(f"FAILED: {name}, {feature}, {size}: {it}")
                     else:
                         measured.append(Result(name, feature, size, it))
                 print(f"{name}, {size}: {time.monotonic() - began:.0f} s", file=sys.stderr)

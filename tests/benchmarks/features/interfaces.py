@@ -1,15 +1,17 @@
-"""How the worker of each interface is started. `make bench` builds them."""
+"""Starts the worker of each interface, and runs its features. `make bench` builds the workers."""
 
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from dataset import Dataset
-from timing import SIDES
-from worker import Command, Worker
+from timing import SIDES, Effort, Timing, measure
+from worker import Command, Worker, WorkerError
 
 HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[2]
 
 
 @dataclass(frozen=True)
@@ -20,8 +22,29 @@ class Interface:
     # The seconds that a JIT compiler needs for each feature.
     compiles: float = 0
 
+    def measure(
+        self, dataset: Dataset, wanted: Sequence[str] | None, effort: Effort
+    ) -> Iterator[tuple[str, Timing | WorkerError]]:
+        """Yield each feature with its outcome. After a failure, a new worker continues."""
+        tried: set[str] = set()
+        while True:
+            feature = None
+            try:
+                with self._start(dataset) as workers:
+                    offered, *_ = [worker.features() for worker in set(workers.values())]
+                    for feature in offered:
+                        if feature not in tried and (wanted is None or feature in wanted):
+                            tried.add(feature)
+                            yield feature, measure(workers, feature, effort, self.compiles)
+                    feature = None
+                return
+            except WorkerError as error:
+                yield feature or "opening or closing", error
+                if feature is None:
+                    return
+
     @contextmanager
-    def start(self, dataset: Dataset) -> Iterator[dict[str, Worker]]:
+    def _start(self, dataset: Dataset) -> Iterator[dict[str, Worker]]:
         """Yield the worker of each side, on new data."""
         with ExitStack() as stack:
 
@@ -38,6 +61,19 @@ class Interface:
                 worker.finish()
 
 
+def java_worker(target: Path) -> Command:
+    built = HERE / "jvm/target"
+    class_path = [str(built / "classes"), str(ROOT / "bindings-uniffi/jdbc/target/classes")]
+    # A worker that is not built fails when it is started, and no other one does.
+    with suppress(FileNotFoundError):
+        class_path.append((built / "class-path").read_text().strip())
+    library = (
+        target / f"release/libquorumlite_uniffi.{'dylib' if sys.platform == 'darwin' else 'so'}"
+    )
+    options = "--enable-native-access=ALL-UNNAMED", f"-Dquorumlite.library={library}"
+    return ["java", *options, "-cp", ":".join(class_path), "WorkerKt"]
+
+
 def all_interfaces(python: Path, tool: Path, target: Path) -> dict[str, Interface]:
     """`target` is Cargo's build directory."""
 
@@ -45,6 +81,9 @@ def all_interfaces(python: Path, tool: Path, target: Path) -> dict[str, Interfac
         return [python, HERE / "python" / f"with_{name}.py"]
 
     run: Command = [tool, "run", "--database", "plain.db", "--database", "databases/", "--"]
+    java = java_worker(target)
+    toolchain = ROOT / "bindings-uniffi/swift/toolchain.sh"
+    swift: Command = ["env", f"CARGO_TARGET_DIR={target}", toolchain, "run"]
     return {
         "python": Interface(in_python("native")),
         "asyncio": Interface(in_python("asyncio")),
@@ -52,6 +91,10 @@ def all_interfaces(python: Path, tool: Path, target: Path) -> dict[str, Interfac
         "run": Interface(in_python("sqlite3"), wrapper=run),
         "sqlalchemy": Interface(in_python("sqlalchemy")),
         "django": Interface(in_python("django")),
+        "node": Interface(["node", HERE / "node/worker.mjs"], compiles=0.15),
+        "kotlin": Interface([*java, "kotlin"], compiles=0.6),
+        "jdbc": Interface([*java, "jdbc"], compiles=0.6),
+        "swift": Interface([*swift, target / "swift/benchmarks/release/Worker"]),
         "rust": Interface([target / "release/quorumlite-bench", "blocking"]),
         "tokio": Interface([target / "release/quorumlite-bench", "async"]),
         "http": Interface(in_python("http")),

@@ -11,9 +11,9 @@ from worker import Worker, WorkerError
 SIDES = "sqlite", "quorumlite"
 # Keeps `SEED + i * 7919` within 31 bits.
 MAX_COUNT = 200_000
-# Seconds of warm-up for the first read, which fills the caches, and for the first write, until
-# SQLite reuses its WAL. Appending to that file would make SQLite's syncs look slower than they are.
-LONG_WARM_UP = {"point_read": 0.4, "write": 0.5}
+# The first read fills the caches. The first write continues until SQLite reuses its WAL, because
+# appending to that file would make its syncs look slower. Both run code that the others share.
+LONG_WARM_UP = "point_read", "write"
 
 
 @dataclass(frozen=True)
@@ -70,7 +70,7 @@ def warm_up(workers: Mapping[str, Worker], feature: str, round_time: float, leas
 
 def measure(workers: Mapping[str, Worker], feature: str, effort: Effort, compiles: float) -> Timing:
     """`compiles` is the warm-up in seconds that the language's JIT compiler needs."""
-    least = max(compiles, LONG_WARM_UP.get(feature, 0))
+    least = 0.5 + 3 * compiles if feature in LONG_WARM_UP else compiles
     count = warm_up(workers, feature, effort.round_time, least)
     deadline = time.monotonic() + 4 * effort.rounds * effort.round_time
     rounds: list[tuple[float, float]] = []
