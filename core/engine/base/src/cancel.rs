@@ -26,8 +26,9 @@ struct Inner {
     state: AtomicU8,
     /// Set when the state is [`FAILED`].
     cause: OnceLock<Error>,
-    /// Cancelling any parent cancels this token.
-    parents: Vec<Cancel>,
+    /// Cancelling any parent cancels this token. Most have one, which needs no allocation.
+    first_parent: Option<Cancel>,
+    other_parents: Vec<Cancel>,
     check: Option<Check>,
     listeners: Mutex<Listeners>,
 }
@@ -71,8 +72,14 @@ impl Cancel {
     /// Creates a token that is also cancelled when any of `parents` is.
     #[doc(hidden)]
     pub fn child<'a>(parents: impl IntoIterator<Item = &'a Cancel>) -> Self {
-        let parents = parents.into_iter().cloned().collect();
-        Cancel(Arc::new(Inner { parents, ..Default::default() }))
+        let mut parents = parents.into_iter().cloned();
+        let first_parent = parents.next();
+        let other_parents = parents.collect();
+        Cancel(Arc::new(Inner { first_parent, other_parents, ..Default::default() }))
+    }
+
+    fn parents(&self) -> impl Iterator<Item = &Cancel> {
+        self.0.first_parent.iter().chain(&self.0.other_parents)
     }
 
     /// Like [`Cancel::cancel`], but the reads fail with [`Error::closed`].
@@ -98,19 +105,17 @@ impl Cancel {
         }
     }
 
-    fn state(&self) -> u8 {
-        match self.0.state.load(Ordering::Acquire) {
-            ACTIVE => self.0.parents.iter().map(Cancel::state).find(|s| *s != ACTIVE),
-            state => Some(state),
-        }
-        .unwrap_or(ACTIVE)
-    }
-
     /// The error that cancelled reads return, or `None` if not cancelled.
     #[doc(hidden)]
+    #[inline]
     pub fn reason(&self) -> Option<Error> {
+        if self.ended() { self.find_reason() } else { None }
+    }
+
+    #[cold]
+    fn find_reason(&self) -> Option<Error> {
         match self.0.state.load(Ordering::Acquire) {
-            ACTIVE => self.0.parents.iter().find_map(Cancel::reason),
+            ACTIVE => self.parents().find_map(Cancel::reason),
             CLOSED => Some(Error::closed()),
             FAILED => self.0.cause.get().cloned(),
             _ => Some(Error::new(
@@ -123,7 +128,11 @@ impl Cancel {
     /// Whether the token is cancelled. Cheaper than [`Cancel::reason`].
     #[doc(hidden)]
     pub fn ended(&self) -> bool {
-        self.state() != ACTIVE
+        let mut chain = std::iter::successors(Some(self), |token| token.0.first_parent.as_ref());
+        chain.any(|Cancel(token)| {
+            token.state.load(Ordering::Acquire) != ACTIVE
+                || token.other_parents.iter().any(Cancel::ended)
+        })
     }
 
     /// Runs the check callbacks of this token and its parents, which are application code.
@@ -132,7 +141,7 @@ impl Cancel {
         if self.0.check.as_ref().is_some_and(|should_continue| !should_continue()) {
             self.cancel();
         }
-        for parent in &self.0.parents {
+        for parent in self.parents() {
             parent.run_check();
         }
     }
@@ -156,7 +165,7 @@ impl Cancel {
         listeners.by_id.insert(id, listener.clone());
         drop(listeners);
         listening.0.push((self.clone(), id));
-        for parent in &self.0.parents {
+        for parent in self.parents() {
             parent.register(listener, listening);
         }
     }
