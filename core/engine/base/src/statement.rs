@@ -155,48 +155,61 @@ impl<S: Into<String>, P: Into<Params>> From<(S, P)> for Statement {
 #[derive(Debug, Clone, Default)]
 pub struct Rows {
     /// `None` if there are no columns, which saves an allocation for most writes.
-    columns: Option<Arc<[String]>>,
-    declared_types: DeclaredTypes,
+    head: Option<Arc<Head>>,
     rows: Vec<Vec<Value>>,
+}
+
+/// What all results of a statement share.
+#[derive(Debug, Clone, Default)]
+struct Head {
+    columns: Arc<[String]>,
+    declared_types: DeclaredTypes,
 }
 
 impl Rows {
     /// Rows with the given column names.
     pub fn new(columns: impl Into<Arc<[String]>>, rows: Vec<Vec<Value>>) -> Self {
-        Rows { columns: Some(columns.into()), declared_types: DeclaredTypes::default(), rows }
+        let head = Head { columns: columns.into(), declared_types: DeclaredTypes::default() };
+        Rows { head: Some(Arc::new(head)), rows }
     }
 
     /// The same rows, whose columns were declared with these types.
     #[doc(hidden)]
-    pub fn with_types(self, declared_types: DeclaredTypes) -> Self {
-        Rows { declared_types, ..self }
+    pub fn with_types(mut self, declared_types: DeclaredTypes) -> Self {
+        Arc::make_mut(self.head.get_or_insert_default()).declared_types = declared_types;
+        self
     }
 
     /// Other rows with the same columns.
     #[doc(hidden)]
+    #[inline]
     pub fn like(&self, rows: Vec<Vec<Value>>) -> Rows {
-        let columns = self.columns.clone();
-        let declared_types = self.declared_types.clone();
-        Rows { columns, declared_types, rows }
+        Rows { head: self.head.clone(), rows }
+    }
+
+    #[inline]
+    fn head(&self) -> &Head {
+        static NONE: OnceLock<Head> = OnceLock::new();
+        self.head.as_deref().unwrap_or_else(|| fork::once(&NONE, Head::default))
     }
 
     /// Each column's type as declared in CREATE TABLE. `None` for expressions and untyped columns,
     /// and when unknown: for rows not read from a database.
     pub fn declared_types(&self) -> impl Iterator<Item = Option<&str>> {
-        let mut types = self.declared_types.0.split_terminator('\0');
+        let mut types = self.types().0.split_terminator('\0');
         self.columns().iter().map(move |_| types.next().filter(|declared| !declared.is_empty()))
     }
 
     /// The declared types in their wire format.
     #[doc(hidden)]
     pub fn types(&self) -> &DeclaredTypes {
-        &self.declared_types
+        &self.head().declared_types
     }
 
     /// The names of the columns, in order; a name may occur twice.
+    #[inline]
     pub fn columns(&self) -> &Arc<[String]> {
-        static NONE: OnceLock<Arc<[String]>> = OnceLock::new();
-        self.columns.as_ref().unwrap_or_else(|| fork::once(&NONE, Arc::default))
+        &self.head().columns
     }
 
     /// The number of rows.
@@ -216,7 +229,8 @@ impl Rows {
 
     /// All rows in order.
     pub fn iter(&self) -> impl Iterator<Item = Row<'_>> {
-        self.rows.iter().map(|values| Row { columns: self.columns(), values })
+        let columns = &self.columns()[..];
+        self.rows.iter().map(move |values| Row { columns, values })
     }
 
     /// Consumes the result, and returns the values of each row in column order.
