@@ -38,6 +38,7 @@ pub fn lex(mut sql: &str) -> impl Iterator<Item = (TokenKind, &str)> {
     })
 }
 
+#[inline]
 fn next_token(rest: &[u8]) -> Option<(TokenKind, usize)> {
     let through = |close: u8, from: usize| {
         memchr::memchr(close, &rest[from..]).map_or(rest.len(), |end| from + end + 1)
@@ -66,11 +67,36 @@ fn next_token(rest: &[u8]) -> Option<(TokenKind, usize)> {
         [b'[', ..] => (TokenKind::QuotedName, through(b']', 1)),
         [b'?', ..] => (TokenKind::Parameter, 1),
         [b'$' | b'@' | b':' | b'#', ..] => (TokenKind::Parameter, variable(rest)),
-        [first, ..] if is_word(first) => {
-            (TokenKind::Word, rest.iter().position(|b| !is_word(*b)).unwrap_or(rest.len()))
-        }
+        [first, ..] if is_word(first) => (TokenKind::Word, word_length(rest)),
         _ => (TokenKind::Punctuation, 1),
     })
+}
+
+/// The offset of the first token of `sql` that is a semicolon. Faster than [`lex`].
+pub fn find_semicolon(sql: &str) -> Option<usize> {
+    static NOTABLE: [bool; 256] = set_of(b";'\"`[-/$@:#");
+    let bytes = sql.as_bytes();
+    let mut at = 0;
+    loop {
+        // The tokens before such a byte cannot enclose a semicolon.
+        let notable = at + bytes[at..].iter().position(|byte| NOTABLE[usize::from(*byte)])?;
+        match bytes[notable] {
+            b';' => return Some(notable),
+            // Only this one may continue a word.
+            b'$' => {}
+            _ => at = notable,
+        }
+        while at <= notable {
+            at += next_token(&bytes[at..])?.1;
+        }
+    }
+}
+
+/// The first word, after whitespace, comments and empty statements.
+#[inline]
+pub fn first_keyword(sql: &str) -> &str {
+    let rest = after_blanks(sql);
+    if begins_with_letter(rest) { &rest[..word_length(rest.as_bytes())] } else { "" }
 }
 
 /// The byte offset in `sql` of `part`, which must be a slice of it.
@@ -79,10 +105,12 @@ pub fn offset_in(sql: &str, part: &str) -> usize {
 }
 
 /// `sql` without its leading whitespace, comments and empty statements.
+#[inline]
 pub fn after_blanks(sql: &str) -> &str {
-    if sql.as_bytes().first().is_some_and(u8::is_ascii_alphabetic) {
-        return sql;
-    }
+    if begins_with_letter(sql) { sql } else { skip_blanks(sql) }
+}
+
+fn skip_blanks(sql: &str) -> &str {
     tokens(sql).find(|token| *token != ";").map_or("", |first| &sql[offset_in(sql, first)..])
 }
 
@@ -110,6 +138,54 @@ fn variable(rest: &[u8]) -> usize {
     at
 }
 
+#[inline]
+fn begins_with_letter(sql: &str) -> bool {
+    sql.as_bytes().first().is_some_and(u8::is_ascii_alphabetic)
+}
+
+#[inline]
+fn word_length(rest: &[u8]) -> usize {
+    rest.iter().position(|byte| !is_word(*byte)).unwrap_or(rest.len())
+}
+
+#[inline]
 fn is_word(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$') || byte >= 0x80
+    static WORD: [bool; 256] = {
+        let mut set = set_of(b"_$");
+        let mut byte = 0;
+        while byte < set.len() {
+            set[byte] |= byte >= 0x80 || (byte as u8).is_ascii_alphanumeric();
+            byte += 1;
+        }
+        set
+    };
+    WORD[usize::from(byte)]
+}
+
+const fn set_of(mut bytes: &[u8]) -> [bool; 256] {
+    let mut set = [false; 256];
+    while let [byte, rest @ ..] = bytes {
+        set[*byte as usize] = true;
+        bytes = rest;
+    }
+    set
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_semicolon_is_found_where_the_tokens_have_it() {
+        const PIECES: [&str; 17] = [
+            ";", "'", "\"", "`", "[", "]", "--", "/*", "*/", "\n", "$", ":a", "(", ")", "a", "?",
+            "\u{feff}",
+        ];
+        for number in 0..PIECES.len().pow(4) {
+            let piece = |place| PIECES[number / PIECES.len().pow(place) % PIECES.len()];
+            let sql = String::from_iter((0..4).map(piece)) + "a(;);";
+            let expected = tokens(&sql).find(|token| *token == ";");
+            assert_eq!(find_semicolon(&sql), expected.map(|it| offset_in(&sql, it)), "{sql}");
+        }
+    }
 }

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use super::{after_blanks, is_one_of, starts_with, tokens, unquote};
+use super::{first_keyword, is_one_of, starts_with, tokens, unquote};
 
 /// The functions that report on the connection's earlier writes.
 const COUNTERS: &[&str] = &["changes", "total_changes", "last_insert_rowid"];
@@ -32,12 +32,6 @@ impl Verb {
             Verb::Other
         }
     }
-}
-
-/// The first word, after whitespace, comments and empty statements.
-pub fn first_keyword(sql: &str) -> &str {
-    let first = tokens(after_blanks(sql)).next().unwrap_or_default();
-    if first.starts_with(|start: char| start.is_ascii_alphabetic()) { first } else { "" }
 }
 
 /// The keyword that says what a statement does: its first one, or the one after the CTEs of a WITH.
@@ -108,22 +102,32 @@ pub(crate) fn has_replace_clause(sql: &str) -> bool {
 
 /// Whether `sql` calls a function that reports on the connection's earlier writes.
 pub fn reads_counters(sql: &str) -> bool {
-    token_pairs(sql).any(|(previous, token)| is_call_of_counter(previous, token))
+    COUNTERS.iter().any(|counter| mentions(sql, counter))
+        && token_pairs(sql).any(|(previous, token)| is_call_of_counter(previous, token))
 }
 
 /// Whether the query `sql` calls a counter or reads a PRAGMA, so that its result depends on the
 /// connection.
 pub fn reads_connection_state(sql: &str) -> bool {
-    token_pairs(sql).any(|(previous, token)| {
-        is_call_of_counter(previous, token) || is_pragma_table(previous, token)
-    })
+    reads_counters(sql)
+        || mentions(sql, "pragma_")
+            && token_pairs(sql).any(|(previous, token)| is_pragma_table(previous, token))
 }
 
 /// Whether `sql` reads one of `pragmas` as a table (<https://www.sqlite.org/pragma.html#pragfunc>).
 pub(crate) fn reads_pragma_table(sql: &str, pragmas: &[&str]) -> bool {
-    token_pairs(sql).any(|(previous, token)| {
+    let is_one = |(previous, token)| {
         is_pragma_table(previous, token) && is_one_of(&unquote(token)["pragma_".len()..], pragmas)
-    })
+    };
+    mentions(sql, "pragma_") && token_pairs(sql).any(is_one)
+}
+
+/// Whether `word`, which is in lower case, occurs anywhere in `sql` in any case. That rules a token
+/// out far sooner than reading all tokens does.
+pub(super) fn mentions(sql: &str, word: &str) -> bool {
+    let first = word.as_bytes()[0];
+    let mut starts = memchr::memchr2_iter(first, first.to_ascii_uppercase(), sql.as_bytes());
+    starts.any(|at| starts_with(&sql[at..], word))
 }
 
 fn is_call_of_counter(previous: &str, token: &str) -> bool {

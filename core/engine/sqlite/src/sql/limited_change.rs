@@ -4,7 +4,7 @@
 //! `SQLITE_ENABLE_UPDATE_DELETE_LIMIT`. That option needs another parser than the amalgamation has,
 //! so such a statement is rewritten to choose its rows in a subquery, as SQLite would do.
 
-use super::{TokenKind, begins_with, is_one_of, lex, offset_in, tokens, unquote};
+use super::{TokenKind, begins_with, is_one_of, lex, mentions, offset_in, tokens, unquote};
 
 /// The clauses of the statement, each with its keywords. An absent one is empty.
 pub(crate) struct LimitedChange<'a> {
@@ -22,7 +22,7 @@ impl<'a> LimitedChange<'a> {
     /// Returns `None` for any other statement, and for the forms that are left to SQLite's syntax
     /// error: UPDATE FROM, INDEXED BY, and a common table expression with the table's name.
     pub(crate) fn of(sql: &'a str) -> Option<Self> {
-        if !begins_with(sql, &["DELETE", "UPDATE", "WITH"]) {
+        if !begins_with(sql, &["DELETE", "UPDATE", "WITH"]) || !mentions(sql, "limit") {
             return None;
         }
         let outer = outer_tokens(sql)?;

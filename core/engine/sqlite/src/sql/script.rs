@@ -73,7 +73,8 @@ impl<R: Read> Statements<R> {
             let (first, _) = split_first(&rest[begin..]);
             let is_whole = begin + first.len() < rest.len();
             let end = (begin + first.len() + 1).min(rest.len());
-            let has_crlf = first.contains("\r\n");
+            let has_crlf =
+                memchr::memchr(b'\r', first.as_bytes()).is_some() && first.contains("\r\n");
             let needs_more = !is_whole || has_crlf && after_blanks(&rest[end..]).is_empty();
             if needs_more && !self.ended {
                 self.read()?;

@@ -5,7 +5,7 @@
 
 use quorumlite_base::error::{Error, ErrorCode, Result};
 
-use super::{after_blanks, is_one_of, lex, offset_in, tokens};
+use super::{after_blanks, find_semicolon, is_one_of, lex, offset_in, tokens};
 
 /// The position within a statement.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,13 +51,17 @@ pub fn split_first(sql: &str) -> (&str, &str) {
         return (sql, "");
     }
     let mut state = State::Start;
+    let split_at = |at: usize| (&sql[..at], &sql[at + 1..]);
     for token in tokens(sql) {
+        let at = offset_in(sql, token);
         if token == ";" && !matches!(state, State::Start | State::Trigger | State::TriggerSemicolon)
         {
-            let at = offset_in(sql, token);
-            return (&sql[..at], &sql[at + 1..]);
+            return split_at(at);
         }
         state = state.after(token);
+        if state == State::Ordinary {
+            return find_semicolon(&sql[at..]).map_or((sql, ""), |end| split_at(at + end));
+        }
     }
     (sql, "")
 }
@@ -89,7 +93,7 @@ pub fn complete_statements(sql: &str) -> Option<Vec<&str>> {
 /// There are none or several, or the text has a NUL.
 pub(crate) fn only_statement(sql: &str) -> Result<&str, Error> {
     let (first, rest) = first_statement(sql);
-    if sql.contains('\0') {
+    if memchr::memchr(0, sql.as_bytes()).is_some() {
         let message = "the SQL text contains a NUL character, at which SQLite would stop reading: \
                        pass it in a parameter";
         return Err(Error::new(ErrorCode::SqlInvalid, message));
