@@ -74,6 +74,17 @@ impl Request<'_> {
         matches!(self.statements, [only] if Verb::of(&only.sql) == Verb::Change)
     }
 
+    /// Whether it is an ordinary batch that changes rows with one statement, as `execute_many` is.
+    fn repeats_one_change(&self) -> bool {
+        let [first, _, ..] = self.statements else { return false };
+        let is_same =
+            |other: &Statement| other.sql == first.sql && other.settings == first.settings;
+        self.steps.is_empty()
+            && self.deferred.is_none()
+            && Verb::of(&first.sql) == Verb::Change
+            && self.statements.iter().all(is_same)
+    }
+
     /// The SQL without consecutive repetitions. A batch often runs one statement for many rows.
     fn texts(&self) -> impl Iterator<Item = &str> {
         let runs = self.statements.chunk_by(|earlier, later| earlier.sql == later.sql);
@@ -299,6 +310,9 @@ impl Connection {
     ) -> Results {
         let Request { statements, steps, origin, .. } = *request;
         self.set_policy(if steps.is_empty() { Scope::Batch } else { Scope::Replay }, origin);
+        if audit.is_none() && request.repeats_one_change() {
+            return self.run_repeated(statements, limits);
+        }
         let mut auditor = audit.map(|audit| Auditor::new(self, statements, steps, audit));
         let mut results = Vec::with_capacity(statements.len());
         let has_sql = statements.iter().any(|statement| !after_blanks(&statement.sql).is_empty());
@@ -318,15 +332,24 @@ impl Connection {
                 return Err(timed_out());
             }
             limits.max_bytes = limits.max_bytes.saturating_sub(outcome.bytes);
-            let Outcome { rows, rows_affected, indirect_changes, last_insert_rowid, .. } = outcome;
-            results.push(ExecuteResult {
-                rows,
-                rows_affected,
-                indirect_changes,
-                last_insert_rowid,
-                ..ExecuteResult::default()
-            });
+            results.push(outcome.into());
         }
+        Ok(results)
+    }
+
+    /// Runs `statements`, which differ only in their parameters.
+    fn run_repeated(&mut self, statements: &[Statement], limits: &mut Limits) -> Results {
+        let Statement { sql, settings, .. } = &statements[0];
+        self.configure(*settings)?;
+        let mut results = Vec::with_capacity(statements.len());
+        let mut bytes = 0;
+        let rows = statements.iter().map(|statement| &statement.params);
+        let ran = self.execute_many(sql, rows, limits, |outcome| {
+            bytes += outcome.bytes;
+            results.push(outcome.into());
+        });
+        limits.max_bytes = limits.max_bytes.saturating_sub(bytes);
+        ran.map_err(|error| locate(error, results.len(), statements.len()))?;
         Ok(results)
     }
 

@@ -6,32 +6,37 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::Params;
 use quorumlite_base::value::Value;
 
-use crate::prepared::Prepared;
+use crate::prepared::{Binding, Prepared};
 
-/// Binds `params`, which must be exactly those of the statement.
+/// Binds copies of `params`, which must be exactly those of the statement.
 pub(crate) fn bind(prepared: &mut Prepared, params: &Params) -> Result<()> {
+    // SAFETY: SQLite keeps no pointer.
+    unsafe { bind_as(prepared, params, Binding::Copy) }
+}
+
+/// # Safety
+/// As [`Prepared::bind`], for each of `params`.
+pub(crate) unsafe fn bind_as(
+    prepared: &mut Prepared,
+    params: &Params,
+    binding: Binding,
+) -> Result<()> {
+    let bind_one = |prepared: &mut Prepared, (index, value): (usize, &Value)| {
+        // SAFETY: see above.
+        unsafe { prepared.bind(index, value, binding) }
+    };
     let names = &prepared.parameters;
     let values = match params {
         Params::Positional(values)
             if values.len() == names.len() && names.iter().all(|name| bare(name).is_none()) =>
         {
-            return bind_in_order(prepared, values.iter());
+            return values.iter().enumerate().try_for_each(|value| bind_one(prepared, value));
         }
         Params::Positional(values) => by_number(names, values),
         Params::Named(values) => by_name(names, values),
     };
     let values = values.map_err(|message| Error::new(ErrorCode::SqlParameters, message))?;
-    bind_in_order(prepared, values.into_iter())
-}
-
-fn bind_in_order<'a>(
-    prepared: &mut Prepared,
-    values: impl Iterator<Item = &'a Value>,
-) -> Result<()> {
-    for (index, value) in values.enumerate() {
-        prepared.bind(index, value)?;
-    }
-    Ok(())
+    values.into_iter().enumerate().try_for_each(|value| bind_one(prepared, value))
 }
 
 /// SQLite treats `$1` as a name, but users of other databases mean a position.

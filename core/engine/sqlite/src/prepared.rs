@@ -36,6 +36,13 @@ pub(crate) struct Prepared {
     pub(crate) facts: Facts,
 }
 
+/// How SQLite gets a text or a BLOB that is bound.
+#[derive(Clone, Copy)]
+pub(crate) enum Binding {
+    Copy,
+    InPlace,
+}
+
 /// What has been found out about a statement, in one `generation` of the schema.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Facts {
@@ -97,13 +104,26 @@ impl Prepared {
         }
     }
 
-    /// Binds a copy of `value` to the parameter with the zero-based `index`.
-    pub(crate) fn bind(&mut self, index: usize, value: &Value) -> Result<()> {
+    /// Binds `value` to the parameter with the zero-based `index`.
+    ///
+    /// # Safety
+    /// With [`Binding::InPlace`], `value` must not change or end before the next
+    /// [`reset`](Prepared::reset), or else the statement must never run again.
+    pub(crate) unsafe fn bind(
+        &mut self,
+        index: usize,
+        value: &Value,
+        binding: Binding,
+    ) -> Result<()> {
         let handle = self.handle;
         let number = index as c_int + 1;
-        let copy = ffi::SQLITE_TRANSIENT();
-        // SAFETY: see the top of the file. The pointer of an empty slice is not null, which would
-        // bind NULL.
+        // SQLite gets no pointer to keep that has no memory behind it.
+        let destructor = |length: usize| match binding {
+            Binding::InPlace if length > 0 => ffi::SQLITE_STATIC(),
+            _ => ffi::SQLITE_TRANSIENT(),
+        };
+        // SAFETY: see above and the top of the file. The pointer of an empty slice is not null,
+        // which would bind NULL.
         self.check(unsafe {
             match value {
                 Value::Null => ffi::sqlite3_bind_null(handle, number),
@@ -117,13 +137,19 @@ impl Prepared {
                         number,
                         start,
                         text.len() as u64,
-                        copy,
+                        destructor(text.len()),
                         encoding,
                     )
                 }
                 Value::Blob(blob) => {
                     let start = blob.as_ptr().cast();
-                    ffi::sqlite3_bind_blob64(handle, number, start, blob.len() as u64, copy)
+                    ffi::sqlite3_bind_blob64(
+                        handle,
+                        number,
+                        start,
+                        blob.len() as u64,
+                        destructor(blob.len()),
+                    )
                 }
             }
         })
@@ -137,56 +163,65 @@ impl Prepared {
             ffi::SQLITE_DONE => return Ok(None),
             code => return self.check(code).map(|()| None),
         }
-        let mut row = Vec::with_capacity(self.column_count() as usize);
-        for column in 0..self.column_count() {
+        let columns = self.column_count();
+        let mut row = Vec::with_capacity(columns as usize);
+        for column in 0..columns {
             row.push(self.value(column, is_lossy)?);
         }
         self.redaction.apply(&mut row);
         Ok(Some(row))
     }
 
+    #[inline]
     fn value(&self, column: c_int, is_lossy: bool) -> Result<Value> {
         let handle = self.handle;
-        // SAFETY: the statement is on a row that has this column. SQLite gives the length of the
-        // content to which it has just pointed.
+        // SAFETY: the statement is on a row that has this column. Its value needs no protection,
+        // because the connection has no mutex (<https://www.sqlite.org/c3ref/value.html>). SQLite
+        // gives the length of the content to which it has just pointed.
         unsafe {
-            let bytes = |start: *const u8| match ffi::sqlite3_column_bytes(handle, column) as usize
-            {
+            let value = ffi::sqlite3_column_value(handle, column);
+            let bytes = |start: *const u8| match ffi::sqlite3_value_bytes(value) as usize {
                 0 => Ok(&[][..]),
                 _ if start.is_null() => Err(from_code(ffi::SQLITE_NOMEM, "out of memory".into())),
                 length => Ok(std::slice::from_raw_parts(start, length)),
             };
-            Ok(match ffi::sqlite3_column_type(handle, column) {
+            Ok(match ffi::sqlite3_value_type(value) {
                 ffi::SQLITE_INTEGER => {
-                    let integer = ffi::sqlite3_column_int64(handle, column);
+                    let integer = ffi::sqlite3_value_int64(value);
                     let is_placeholder = PLACEHOLDERS.contains(&integer)
                         && Native::reads_pending_writes(ffi::sqlite3_db_handle(handle));
                     if is_placeholder { Value::Null } else { Value::Integer(integer) }
                 }
-                ffi::SQLITE_FLOAT => Value::Real(ffi::sqlite3_column_double(handle, column)),
+                ffi::SQLITE_FLOAT => Value::Real(ffi::sqlite3_value_double(value)),
                 ffi::SQLITE_BLOB => {
-                    Value::Blob(bytes(ffi::sqlite3_column_blob(handle, column).cast())?.to_vec())
+                    Value::Blob(bytes(ffi::sqlite3_value_blob(value).cast())?.to_vec())
                 }
-                ffi::SQLITE_TEXT => match String::from_utf8(
-                    bytes(ffi::sqlite3_column_text(handle, column))?.to_vec(),
-                ) {
-                    Ok(text) => Value::Text(text),
-                    Err(error) if is_lossy => {
-                        Value::Text(String::from_utf8_lossy(error.as_bytes()).into_owned())
+                ffi::SQLITE_TEXT => {
+                    match String::from_utf8(bytes(ffi::sqlite3_value_text(value))?.to_vec()) {
+                        Ok(text) => Value::Text(text),
+                        Err(error) if is_lossy => {
+                            Value::Text(String::from_utf8_lossy(error.as_bytes()).into_owned())
+                        }
+                        Err(_) => return Err(invalid_text(column)),
                     }
-                    Err(_) => return Err(invalid_text(column)),
-                },
+                }
                 _ => Value::Null,
             })
         }
     }
 
+    /// Ends the run, before all parameters are bound again.
+    pub(crate) fn rewind(&mut self) {
+        // SAFETY: see the top of the file.
+        unsafe { ffi::sqlite3_reset(self.handle) };
+    }
+
     /// Ends the run, and releases the bound values. A write outside a transaction commits now.
     pub(crate) fn reset(&mut self) {
-        // SAFETY: see the top of the file.
-        unsafe {
-            ffi::sqlite3_reset(self.handle);
-            ffi::sqlite3_clear_bindings(self.handle);
+        self.rewind();
+        if !self.parameters.is_empty() {
+            // SAFETY: see the top of the file.
+            unsafe { ffi::sqlite3_clear_bindings(self.handle) };
         }
     }
 
@@ -208,10 +243,10 @@ impl Prepared {
 
     /// `values` under the columns of the last step.
     pub(crate) fn rows(&mut self, values: Vec<Vec<Value>>) -> Rows {
-        let compilations = self.recompilations();
         if self.column_count() == 0 {
             return Rows::default();
         }
+        let compilations = self.recompilations();
         if let Some((head, known)) = &self.head
             && *known == compilations
         {

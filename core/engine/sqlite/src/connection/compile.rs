@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::error::{ErrorCode, Result};
+use quorumlite_vfs::Native;
 
 use super::{Connection, Limits};
 use crate::access::Access;
@@ -15,7 +16,7 @@ use crate::guards::{stored_like, vector_tables};
 use crate::policy::{Policy, Scope};
 use crate::prepared::Prepared;
 use crate::sql::{
-    INSPECTING_PRAGMAS, LimitedChange, Pragma, begins_with, only_statement, quote,
+    INSPECTING_PRAGMAS, LimitedChange, Pragma, Verb, begins_with, only_statement, quote,
     reads_pragma_table,
 };
 use crate::{memory, settings, stack};
@@ -57,17 +58,31 @@ impl Connection {
         }
         if let Some(cached) = cached {
             cached.prepared.set(Some(prepared));
-        } else if may_cache(sql, &prepared.access) {
+        } else if !self.is_used_once(&prepared) && may_cache(sql, &prepared.access) {
             let prepared = Cell::new(Some(prepared));
             self.statements.insert(sql.to_owned(), Rc::new(Cached { prepared, policy }));
         }
         result
     }
 
+    /// Whether it is a script's write with literals. Keeping many of those uses up the memory with
+    /// which SQLite compiles fastest. Without the lock, each is needed again for its record.
+    fn is_used_once(&mut self, prepared: &Prepared) -> bool {
+        self.hooks.policy.get().scope == Scope::Script
+            && prepared.verb == Verb::Change
+            && prepared.parameters.is_empty()
+            && self.native.as_mut().is_none_or(Native::has_lock)
+    }
+
     /// The place of `sql` in the cache, if it has one for the current policy.
     pub(super) fn cached(&mut self, sql: &str) -> Option<Rc<Cached>> {
         let policy = self.hooks.policy.get();
-        self.statements.get(sql).filter(|cached| cached.policy == policy).cloned()
+        // Comparing with the most recent text is cheaper than hashing.
+        let cached = match self.statements.iter().next_back() {
+            Some((last, cached)) if last == sql => Some(cached),
+            _ => self.statements.get(sql),
+        };
+        cached.filter(|cached| cached.policy == policy).cloned()
     }
 
     /// Takes the statement out of its place in the cache, or else compiles it.

@@ -1,17 +1,21 @@
 //! Runs statements, and reads their rows at once or in batches.
 
+use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorCode, Result};
-use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_base::statement::{ExecuteResult, Params, Rows, Statement};
 use quorumlite_base::value::Value;
 
 use super::{Connection, Limits};
-use crate::bind::bind;
-use crate::prepared::Prepared;
+use crate::bind::{bind, bind_as};
+use crate::hooks::timed_out;
+use crate::prepared::{Binding, Prepared};
 use crate::sql::{Verb, dropped_table};
 
 /// A batch ends with the row that reaches one of these.
 const BATCH_ROWS: usize = 1000;
 const BATCH_BYTES: usize = 1 << 20;
+/// This many rows of [`Connection::execute_many`] share the cost of a call, and its limit on memory.
+const ROWS_PER_CALL: usize = 64;
 
 /// The result of one statement.
 #[derive(Debug, Default)]
@@ -25,6 +29,21 @@ pub struct Outcome {
     pub indirect_changes: u64,
     /// The rowid of the last row that the statement has inserted, or 0.
     pub last_insert_rowid: i64,
+}
+
+impl From<Outcome> for ExecuteResult {
+    /// Its index is 0.
+    fn from(outcome: Outcome) -> ExecuteResult {
+        let Outcome { rows, rows_affected, indirect_changes, last_insert_rowid, .. } = outcome;
+        ExecuteResult {
+            rows,
+            rows_affected,
+            indirect_changes,
+            last_insert_rowid,
+            index: 0,
+            outbox_id: None,
+        }
+    }
 }
 
 /// Identifies a query that is open on a connection.
@@ -83,9 +102,8 @@ impl Connection {
         let generation = self.generation;
         let outcome = self.call(limits, |this| {
             this.with_prepared(sql, |this, prepared| {
-                bind(prepared, params)?;
-                let old_total = this.sqlite.total_changes();
-                this.hooks.old_rowid.set(Some(this.sqlite.last_insert_rowid()));
+                // SAFETY: `with_prepared` resets the statement, or drops it.
+                let old_total = unsafe { this.start(prepared, params) }?;
                 let mut part = read_rows(prepared, limits, extent)?;
                 while !part.is_last
                     && let Some(sink) = &mut sink
@@ -120,6 +138,55 @@ impl Connection {
         self.execute_to(Extent::FirstRow, sql, params, limits, None)
     }
 
+    /// Runs `sql`, which must be a [`Verb::Change`], with each of `rows`, and gives each outcome to
+    /// `each`. [`Limits::max_bytes`] applies to their sum.
+    ///
+    /// # Errors
+    /// As [`Connection::execute`], for the first row without an outcome.
+    pub fn execute_many<'a>(
+        &mut self,
+        sql: &str,
+        rows: impl IntoIterator<Item = &'a Params>,
+        limits: &Limits,
+        mut each: impl FnMut(Outcome),
+    ) -> Result<()> {
+        let mut rows = rows.into_iter().peekable();
+        let mut left = limits.clone();
+        let generation = self.generation;
+        while rows.peek().is_some() {
+            self.rebuilds.check(&self.sqlite, sql).inspect_err(|_| _ = self.roll_back())?;
+            let run_some = |this: &mut Connection, prepared: &mut Prepared| {
+                for params in rows.by_ref().take(ROWS_PER_CALL) {
+                    // An interruption would end the whole transaction.
+                    if env::now() >= limits.deadline {
+                        return Err(timed_out());
+                    }
+                    // SAFETY: all rows outlast `with_prepared`, which resets the statement or drops it.
+                    let old_total = unsafe { this.start(prepared, params) }?;
+                    let part = read_rows(prepared, &left, Extent::All)?;
+                    left.max_bytes = left.max_bytes.saturating_sub(part.bytes);
+                    each(this.outcome(prepared.verb, part, old_total));
+                    prepared.rewind();
+                }
+                Ok(())
+            };
+            self.call(limits, |this| this.with_prepared(sql, run_some))?;
+        }
+        self.generation = generation;
+        Ok(())
+    }
+
+    /// Binds `params`, and returns `total_changes()` for [`Connection::outcome`].
+    ///
+    /// # Safety
+    /// As [`Prepared::bind`] in place.
+    unsafe fn start(&self, prepared: &mut Prepared, params: &Params) -> Result<u64> {
+        // SAFETY: see above.
+        unsafe { bind_as(prepared, params, Binding::InPlace) }?;
+        self.hooks.old_rowid.set(Some(self.sqlite.last_insert_rowid()));
+        Ok(self.sqlite.total_changes())
+    }
+
     /// Compiles `statement` and binds its parameters, without running it.
     pub fn check(&mut self, statement: &Statement, limits: &Limits) -> Result<()> {
         let Statement { sql, params, .. } = statement;
@@ -132,8 +199,8 @@ impl Connection {
         // Other statements change rows only as a side effect, such as those of a new virtual table.
         let has_changed = all_changes > 0 && verb == Verb::Change;
         let rows_affected = if has_changed { self.sqlite.changes() } else { 0 };
-        let rowid = self.sqlite.last_insert_rowid();
-        let has_inserted = rows_affected > 0 && self.hooks.old_rowid.get() != Some(rowid);
+        let rowid = if rows_affected > 0 { self.sqlite.last_insert_rowid() } else { 0 };
+        let has_inserted = self.hooks.old_rowid.get() != Some(rowid);
         Outcome {
             rows: last.rows,
             bytes: last.bytes,
