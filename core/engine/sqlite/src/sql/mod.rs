@@ -3,6 +3,7 @@
 mod classify;
 mod iterdump;
 mod limited_change;
+mod literals;
 mod pragma;
 mod script;
 mod split;
@@ -10,6 +11,7 @@ mod table_names;
 
 pub use classify::*;
 pub(crate) use limited_change::LimitedChange;
+pub use literals::with_parameters;
 pub use pragma::*;
 pub use quorumlite_base::sql::*;
 pub use script::*;
