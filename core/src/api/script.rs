@@ -9,11 +9,11 @@ use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env::{self, FOREVER, blocking};
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::settings::{ConnectionSetting, ConnectionSettings};
-use quorumlite_base::statement::Statement;
 use quorumlite_cluster::backup::file::AutoDecompress;
 use quorumlite_sqlite::{
     Control, Limits, Pragma, Scope, ScriptStatement, Statements, Verb, first_keyword,
-    invalid_script, is_one_of, setting_of, sqlite_defaults, unfinished_script, with_sequences,
+    invalid_script, is_one_of, setting_of, sqlite_defaults, unfinished_script, with_parameters,
+    with_sequences,
 };
 
 use crate::api::bulk;
@@ -133,6 +133,8 @@ struct Runner {
     has_written: bool,
     /// The settings to restore when the transaction ends.
     outer_settings: Option<ConnectionSettings>,
+    /// The settings to restore after the rows of a dump.
+    settings_after_rows: Option<ConnectionSettings>,
     writes_schema: bool,
     /// A `PRAGMA defer_foreign_keys` that is meant for the next transaction.
     deferral: Option<String>,
@@ -152,6 +154,7 @@ impl Runner {
         let replacing = replacing_drops(&part);
         for (position, statement) in part.into_iter().enumerate() {
             state.check()?;
+            self.switch_keys(state, statement.is_dumped_row)?;
             let limits = Limits { is_lossy: true, ..renewed() };
             self.run(state, &statement, replacing.contains(&position), &limits)
                 .map_err(|e| e.keep_reason().context(format_args!("line {}", statement.line)))?;
@@ -163,7 +166,22 @@ impl Runner {
             return Err(unfinished_script());
         }
         state.check()?;
+        self.switch_keys(state, false)?;
         self.commit(state, &renewed())
+    }
+
+    /// Keeps foreign keys off from one dumped row to the next. Each switch makes SQLite compile all
+    /// statements again.
+    fn switch_keys(&mut self, state: &mut State, is_dumped_row: bool) -> Result<()> {
+        if is_dumped_row == self.settings_after_rows.is_some() {
+            return Ok(());
+        }
+        let connection = state.connection()?;
+        if let Some(usual) = self.settings_after_rows.take() {
+            return connection.configure(usual);
+        }
+        self.settings_after_rows = Some(connection.settings());
+        connection.configure(connection.settings().with(ConnectionSetting::ForeignKeys, false))
     }
 
     fn run(
@@ -174,10 +192,12 @@ impl Runner {
         limits: &Limits,
     ) -> Result<()> {
         let sql = next.sql.as_str();
-        let is = |keywords: &[&str]| is_one_of(first_keyword(sql), keywords);
+        let keyword = first_keyword(sql);
+        let is = |keywords: &[&str]| is_one_of(keyword, keywords);
         if is(&["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"]) {
             return self.control(state, sql, limits);
-        } else if let Some(pragma) = Pragma::of(sql)
+        } else if is(&["PRAGMA"])
+            && let Some(pragma) = Pragma::of(sql)
             && !is_stored_pragma(sql)
         {
             return self.pragma(state, sql, &pragma.name, limits);
@@ -185,7 +205,7 @@ impl Runner {
         self.summary.statements += 1;
         if is(&["VACUUM", "DETACH"]) && self.begun.is_none() {
             self.commit(state, limits)?;
-            return statements::execute(state, sql.into(), self.mode, false, limits).map(drop);
+            return statements::execute(state, &sql.into(), self.mode, false, limits).map(drop);
         } else if Verb::of(sql) != Verb::Read || is(&["PRAGMA"]) {
             self.begin(state, limits)?;
             self.has_written = true;
@@ -194,8 +214,9 @@ impl Runner {
             let settings = ConnectionSettings::default()
                 .with(ConnectionSetting::ForeignKeys, is_exempt.then_some(false));
             with_sequences(sql, |sql| {
-                let statement = Statement::from(sql).with_settings(settings);
-                state.run_into(statement, limits, Some(&mut |_| Ok(())))
+                // The rules for a device's statements, and its outbox, need the text as written.
+                let statement = if state.has_lock() { with_parameters(sql) } else { sql.into() };
+                state.run_into(&statement.with_settings(settings), limits, Some(&mut |_| Ok(())))
             })
         };
         let is_exempt = next.is_dumped_row
@@ -209,7 +230,7 @@ impl Runner {
             }
             result => result?,
         };
-        self.summary.rows_affected += result.peek_rows_affected();
+        self.summary.rows_affected += result.peek().0;
         Ok(())
     }
 
@@ -237,7 +258,7 @@ impl Runner {
             }
             _ => {
                 self.begin(state, limits)?;
-                statements::execute(state, sql.into(), self.mode, false, limits).map(drop)
+                statements::execute(state, &sql.into(), self.mode, false, limits).map(drop)
             }
         }
     }
@@ -261,7 +282,7 @@ impl Runner {
             state.lock(limits)?;
             self.writes_schema = true;
         }
-        state.run_into(sql.into(), limits, Some(&mut |_| Ok(()))).map(drop)
+        state.run_into(&sql.into(), limits, Some(&mut |_| Ok(()))).map(drop)
     }
 
     fn begin(&mut self, state: &mut State, limits: &Limits) -> Result<()> {
@@ -269,7 +290,7 @@ impl Runner {
             return Ok(());
         }
         state.begin(self.mode, limits)?;
-        self.deferral.take().map_or(Ok(()), |sql| state.run(sql.into(), limits).map(drop))
+        self.deferral.take().map_or(Ok(()), |sql| state.run(&sql.into(), limits).map(drop))
     }
 
     fn commit(&mut self, state: &mut State, limits: &Limits) -> Result<()> {

@@ -42,7 +42,7 @@ impl SqlHandle {
             SqlHandle::Database(database) => database.query_with(statement, options).await,
             SqlHandle::Transaction(tx) => tx.run_query(statement).await,
             SqlHandle::Session(session) => {
-                Ok(boxed(session.execute(statement.sql, statement.params)).await?.take_rows())
+                Ok(boxed(session.execute(statement.sql, statement.params)).await?.into_rows())
             }
         }
     }
@@ -68,7 +68,7 @@ impl SqlHandle {
             SqlHandle::Database(database) => {
                 boxed(database.execute_with(statement, options)).await?.into()
             }
-            SqlHandle::Transaction(tx) => tx.execute(statement.sql, statement.params).await?.into(),
+            SqlHandle::Transaction(tx) => tx.run_write(statement).await?.into(),
             SqlHandle::Session(session) => {
                 boxed(session.execute(statement.sql, statement.params)).await?.into()
             }

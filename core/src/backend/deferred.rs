@@ -3,11 +3,9 @@
 //! Each transaction has a task that enforces its timeouts. Starting that wakes another thread, which
 //! costs more than a short transaction.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use quorumlite_base::boxed::Boxed;
-use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::{self, Spawner};
 use quorumlite_base::sync::Mutex;
 
@@ -18,22 +16,19 @@ const DELAY: Duration = Duration::from_millis(5);
 #[derive(Default)]
 pub(crate) struct Deferred(Mutex<Option<Vec<Task>>>);
 
-struct Task {
-    needless: Cancel,
-    work: Boxed<'static, ()>,
+type Task = Weak<dyn Start>;
+
+pub(crate) trait Start: Send + Sync {
+    /// Spawns the task, unless that is needless by now. It must not block.
+    fn start(self: Arc<Self>);
 }
 
 impl Deferred {
-    /// Starts `work` on `runtime` soon, unless it is `needless` by then.
-    pub(crate) fn spawn(
-        self: &Arc<Self>,
-        runtime: &Spawner,
-        needless: Cancel,
-        work: Boxed<'static, ()>,
-    ) {
+    /// Starts `task` on `runtime` soon, unless it is gone by then.
+    pub(crate) fn add(self: &Arc<Self>, runtime: &Spawner, task: Task) {
         let mut tasks = self.0.lock();
         let is_first = tasks.is_none();
-        tasks.get_or_insert_default().push(Task { needless, work });
+        tasks.get_or_insert_default().push(task);
         drop(tasks);
         if is_first {
             runtime.spawn(self.clone().start_waiting());
@@ -44,8 +39,8 @@ impl Deferred {
         loop {
             env::sleep(DELAY).await;
             let Some(tasks) = self.take() else { return };
-            for task in tasks.into_iter().filter(|task| !task.needless.ended()) {
-                env::spawn(task.work);
+            for task in tasks.iter().filter_map(Weak::upgrade) {
+                task.start();
             }
         }
     }

@@ -33,6 +33,7 @@ use self::access::Access;
 pub(crate) use self::answer::feeds::FeedReader;
 pub(crate) use self::answer::supervisor::MOVE_PREFIX;
 use self::deferred::Deferred;
+pub(crate) use self::deferred::Start;
 pub(crate) use self::request::Request;
 use self::statement_hook::StatementHook;
 use crate::handle::write_queue::WriteQueues;

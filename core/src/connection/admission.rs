@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_sqlite::{Origin, Patience, Permit, Turn, database_locked};
 
@@ -52,9 +54,23 @@ impl State {
         Ok(Some(thread))
     }
 
-    /// Whether a caller that brings its own thread has nothing to wait for.
-    pub(super) fn is_admitted(&mut self) -> bool {
-        self.options.read_only && self.open.is_some() || self.has_lock()
+    /// Admits a caller that brings its own thread, if that has nothing to wait for.
+    pub(super) fn try_admit(&mut self) -> bool {
+        if self.open.is_some() {
+            return self.options.read_only || self.has_lock();
+        }
+        self.options.read_only && self.failure.is_none() && self.try_take_descriptors()
+    }
+
+    /// Returns whether it has them now.
+    pub(super) fn try_take_descriptors(&mut self) -> bool {
+        if self.descriptors.is_none() {
+            let sql = self.node.sql();
+            let patience = Patience::Until(env::now());
+            let admission = sql.pool.admit_transaction(&sql.database, sql.origin, patience);
+            self.descriptors = admission.now_or_never().and_then(Result::ok);
+        }
+        self.descriptors.is_some()
     }
 
     fn takes_lock(&self, intent: Intent) -> bool {

@@ -118,7 +118,7 @@ impl State {
         if self.is_session() {
             // The commit has succeeded, whatever becomes of this connection.
             let _ = self.end_locally();
-            let rowid = self.status.last_insert.as_ref().map_or(0, |last| last.counts.peek().1);
+            let rowid = self.status.last_insert.as_ref().map_or(0, |last| last.peek().1);
             let connection = self.connection()?;
             _ = connection.trusted(|connection| {
                 connection.execute(SET_ROWID, &params![rowid], &Limits::none())

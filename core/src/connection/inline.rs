@@ -5,14 +5,13 @@
 //! Interrupting a write would roll the transaction back, so its program must show beforehand that it
 //! is short.
 
-use futures_util::FutureExt;
+use std::thread;
+
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::{
-    INLINE_TIMEOUT, Length, Limits, MAX_INLINE_BYTES, Patience, Verb, is_query,
-};
+use quorumlite_sqlite::{INLINE_TIMEOUT, Length, Limits, MAX_INLINE_BYTES, Verb, is_query};
 
 use super::options::TransactionMode;
 use super::result::TransactionResult;
@@ -98,18 +97,17 @@ impl State {
 
     /// Returns `None` unless the files are current, and descriptors and a connection are free.
     fn take_idle_connection(&mut self) -> Option<()> {
-        if !self.node.is_caught_up(&self.read_options(None), self.after) {
+        if !self.node.is_caught_up(&self.read_options(None), self.after)
+            || !self.try_take_descriptors()
+        {
             return None;
         }
         let sql = self.node.sql();
-        let patience = Patience::Until(env::now());
-        let admission = sql.pool.admit_transaction(&sql.database, sql.origin, patience);
-        self.descriptors = Some(admission.now_or_never()?.ok()?);
         let mut pooled = sql.pool.try_take(&sql.database, sql.origin)?;
         if !pooled.native().ends_reads_alone() {
             return None;
         }
-        self.adopt(Source::Pooled(pooled.into()), sql.settings).ok()
+        self.adopt(Source::Pooled(pooled), sql.settings).ok()
     }
 
     fn run_if_short(
@@ -123,7 +121,7 @@ impl State {
         }
         if is_change {
             let is_short = self.opened()?.length(statement, &limits) == Length::Short;
-            return is_short.then(|| self.run(statement.clone(), &limits));
+            return is_short.then(|| self.run(statement, &limits));
         }
         // This also bounds the reading of a new schema.
         let deadline = limits.deadline.min(env::now() + INLINE_TIMEOUT);
@@ -157,8 +155,24 @@ impl State {
         limits: &Limits,
     ) -> Option<Result<TransactionResult>> {
         let usual = self.opened()?.limit_values(MAX_INLINE_BYTES);
-        let result = self.run(statement.clone(), limits);
+        let result = self.run(statement, limits);
         self.opened()?.limit_values(usual);
         (result.is_ok() || self.open.is_none()).then_some(result)
+    }
+}
+
+impl Drop for State {
+    /// Ends a read that is still open, so that its connection returns to the pool. Closing that
+    /// would cost the next reader a new one.
+    fn drop(&mut self) {
+        let Some(Source::Pooled(pooled)) = &mut self.connection else { return };
+        if !self.options.read_only || !pooled.native().ends_reads_alone() || thread::panicking() {
+            return;
+        }
+        pooled.native().set_may_block(false);
+        if pooled.roll_back().is_err() {
+            pooled.discard();
+        }
+        pooled.native().set_may_block(true);
     }
 }

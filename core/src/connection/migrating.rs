@@ -28,15 +28,16 @@ impl State {
         self.open.as_mut().and_then(|open| open.migration.take()).unwrap_or_default()
     }
 
-    /// The statement to run for `statement`, or `None` if it was a setting, which is then in force.
+    /// The settings with which to run `statement`, or `None` if it was one, which is then in force.
     pub(super) fn adapt_to_migration(
         &mut self,
-        mut statement: Statement,
+        statement: &Statement,
         limits: &Limits,
-    ) -> Result<Option<Statement>> {
+    ) -> Result<Option<ConnectionSettings>> {
         if self.migration().is_none() {
-            return Ok(Some(statement));
+            return Ok(Some(statement.settings));
         }
+        let mut adapted = statement.settings;
         let settings = self.connection()?.settings();
         // SQLite refuses a text with further statements.
         if let Some((setting, is_on)) = setting_of(&statement.sql)
@@ -55,14 +56,14 @@ impl State {
                 migration.skipped_actions.extend(actions);
                 migration.dropped_parents.push(table);
             }
-            statement.settings = statement.settings.with(ConnectionSetting::ForeignKeys, false);
+            adapted = adapted.with(ConnectionSetting::ForeignKeys, false);
         }
         if let Some(table) = refilled_table(&statement.sql)
             && let Some(migration) = self.migration()
         {
             migration.skipped_actions.retain(|(parent, _)| !parent.eq_ignore_ascii_case(&table));
         }
-        Ok(Some(statement))
+        Ok(Some(adapted))
     }
 
     fn configure_migration(&mut self, settings: ConnectionSettings) -> Result<()> {
@@ -73,7 +74,7 @@ impl State {
         self.connection()?.configure(settings)
     }
 
-    fn migration(&mut self) -> Option<&mut Unchecked> {
+    pub(super) fn migration(&mut self) -> Option<&mut Unchecked> {
         self.open.as_mut()?.migration.as_mut()
     }
 }

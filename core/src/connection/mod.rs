@@ -24,10 +24,11 @@ mod timeouts;
 mod transaction;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::env::caller;
+use quorumlite_base::env::{self, caller};
 use quorumlite_base::error::{Error, ErrorCode, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
@@ -39,7 +40,7 @@ pub use self::result::TransactionResult;
 pub(crate) use self::state::Unchecked;
 pub(crate) use self::state::{Purpose, State, Status};
 pub(crate) use self::stream::{STREAM_IDLE, query_stream};
-use crate::backend::Backend;
+use crate::backend::{Backend, Start};
 
 /// Clones share the connection, which runs one call at a time. Dropping the last one rolls back.
 #[derive(Clone)]
@@ -50,8 +51,11 @@ struct Inner {
     state: Arc<tokio::sync::Mutex<State>>,
     /// The state after the last call, for callers that cannot wait.
     status: Mutex<Status>,
-    /// Cancelled when this or the node is closed.
-    closed: Cancel,
+    /// Cancelled when this or the node is closed. Only a session can be closed by itself.
+    closed: Option<Cancel>,
+    /// It waits for [`Start::start`]. A call publishes `status` before it reads this, and `start`
+    /// clears this before it reads `status`, so one of them sees an open transaction.
+    is_deferred: AtomicBool,
 }
 
 /// Ends the statement and the transaction of a caller that has stopped waiting.
@@ -66,19 +70,21 @@ impl SharedConnection {
         after: u64,
     ) -> Result<SharedConnection> {
         node.check_open()?;
-        let closed = Cancel::child([node.closing()]);
+        let is_session = matches!(purpose, Purpose::Session { .. });
+        let closed = is_session.then(|| Cancel::child([node.closing()]));
         let state = Arc::new(State::new(node, purpose, options, after)?.into());
         Ok(SharedConnection(Arc::new(Inner {
             node: node.clone(),
             state,
             status: Mutex::default(),
             closed,
+            is_deferred: AtomicBool::new(false),
         })))
     }
 
     /// Cancelled when this or the node is closed.
     pub(crate) fn closed(&self) -> &Cancel {
-        &self.0.closed
+        self.0.closed()
     }
 
     pub(crate) fn node(&self) -> &Backend {
@@ -108,7 +114,7 @@ impl SharedConnection {
 
     /// Fails with `CONFIG_DEADLOCK` if a write to `database` would wait for this connection.
     pub(crate) fn check_allows_write(&self, database: &Backend) -> Result<()> {
-        if !self.status().has_write_lock || !self.node().has_same_database(database) {
+        if !self.0.status.lock().has_write_lock || !self.node().has_same_database(database) {
             return Ok(());
         }
         let message = "this write was called inside a transaction that holds the write lock of the \
@@ -124,13 +130,31 @@ impl SharedConnection {
         work: impl FnOnce(&mut State, &Limits) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         if caller::may_block().await
-            && let Some(mut state) = self.try_lock()
-            && state.is_admitted()
+            && let Some(mut state) = self.try_admit()
         {
             return self.run_here(&mut state, work);
         }
         // Keeps the future small for the calls above.
         boxed(self.wait_and_run(intent, work)).await
+    }
+
+    /// Runs `statement` on this thread, if it needs no waiting. A caller that may block does that
+    /// with `work`. On `None` it has had no effect.
+    pub(crate) async fn run_at_once(
+        &self,
+        statement: &Statement,
+        work: impl FnOnce(&mut State, &Limits) -> Result<TransactionResult>,
+    ) -> Option<Result<TransactionResult>> {
+        if caller::may_block().await {
+            let mut state = self.try_admit()?;
+            return Some(self.run_here(&mut state, work));
+        }
+        // A task that only runs such statements must let others run.
+        tokio::task::coop::consume_budget().await;
+        let mut state = self.try_lock()?;
+        let result = state.run_inline(statement, self.closed())?;
+        self.0.end_call(&mut state);
+        Some(result)
     }
 
     /// As [`SharedConnection::call`], for `work` that only ends a transaction.
@@ -154,7 +178,7 @@ impl SharedConnection {
         work: impl FnOnce(&mut State, &Limits) -> Result<T>,
     ) -> Result<T> {
         let _in_flight = self.0.node.writes().token();
-        let limits = state.limits(&self.0.closed);
+        let limits = state.limits(self.closed());
         let mut abandon = Abandon(Some(&limits.cancel));
         let was_running = state.is_running();
         let result = self.0.run(state, &limits, was_running, work);
@@ -170,12 +194,12 @@ impl SharedConnection {
         let inner = self.0.clone();
         let in_flight = self.0.node.writes().token();
         let mut state = inner.state.clone().lock_owned().await;
-        if inner.closed.ended() {
+        if inner.closed().ended() {
             inner.node.check_open()?;
             return Err(Error::new(ErrorCode::Closed, "the session is closed: open another one"));
         }
         let thread = inner.admit(&mut state, intent).await?;
-        let limits = state.limits(&inner.closed);
+        let limits = state.limits(inner.closed());
         let was_running = state.is_running();
         let cancel = limits.cancel.clone();
         let mut abandon = Abandon(Some(&cancel));
@@ -192,7 +216,13 @@ impl SharedConnection {
 
     /// Returns `None` if a call is running or waiting, or if this is closed.
     fn try_lock(&self) -> Option<tokio::sync::MutexGuard<'_, State>> {
-        self.0.state.try_lock().ok().filter(|_| !self.0.closed.ended())
+        self.0.state.try_lock().ok().filter(|_| !self.closed().ended())
+    }
+
+    /// The state for a caller that brings its own thread, unless that has to wait.
+    fn try_admit(&self) -> Option<tokio::sync::MutexGuard<'_, State>> {
+        let mut state = self.try_lock()?;
+        state.try_admit().then_some(state)
     }
 
     /// Runs `work` on this thread, unless a call is running.
@@ -200,27 +230,11 @@ impl SharedConnection {
         work(&mut *self.try_lock()?)
     }
 
-    /// Runs `statement` on the thread of an event loop, if it is short and needs no waiting. On
-    /// `None` it has had no effect.
-    pub(crate) async fn run_inline(
-        &self,
-        statement: &Statement,
-    ) -> Option<Result<TransactionResult>> {
-        if caller::may_block().await {
-            return None;
-        }
-        // A task that only runs such statements must let others run.
-        tokio::task::coop::consume_budget().await;
-        self.try_call(|state| {
-            let result = state.run_inline(statement, &self.0.closed)?;
-            self.0.end_call(state);
-            Some(result)
-        })
-    }
-
-    /// Cancels the running call, rolls back, and releases the connection.
+    /// Cancels the running call of a session, rolls back, and releases the connection.
     pub(crate) async fn close(&self) {
-        self.0.closed.cancel();
+        if let Some(closed) = &self.0.closed {
+            closed.cancel();
+        }
         let mut state = self.0.state.lock().await;
         state.release();
         *self.0.status.lock() = Status { in_transaction: false, ..state.status() };
@@ -228,13 +242,17 @@ impl SharedConnection {
 }
 
 impl Inner {
+    fn closed(&self) -> &Cancel {
+        self.closed.as_ref().unwrap_or_else(|| self.node.closing())
+    }
+
     /// A transaction that cannot begin has failed, so that it does not continue without its start.
     async fn admit(&self, state: &mut State, intent: Intent) -> Result<Option<Permit>> {
         // The holder of the write lock must not wait for those who wait for it.
         if state.has_lock() {
             return Ok(None);
         }
-        let admitted = self.closed.unless(boxed(state.admit(intent))).await;
+        let admitted = self.closed().unless(boxed(state.admit(intent))).await;
         if let Err(error) = &admitted
             && !state.is_session()
             && state.open.is_none()
@@ -248,7 +266,7 @@ impl Inner {
     /// Runs one call, and records what has become of the transaction. That `was_running` if it was
     /// open and not cancelled when the call was admitted.
     fn run<T>(
-        &self,
+        self: &Arc<Self>,
         state: &mut State,
         limits: &Limits,
         was_running: bool,
@@ -270,12 +288,27 @@ impl Inner {
         result
     }
 
-    fn end_call(&self, state: &mut State) {
-        if let Some((cancel, ended)) = state.end_call() {
-            let watch = boxed(timeouts::watch(Arc::downgrade(&self.state), cancel, ended.clone()));
-            self.node.sql().deferred.spawn(self.node.runtime(), ended, watch);
+    fn end_call(self: &Arc<Self>, state: &mut State) {
+        let needs_watch = state.end_call();
+        if !state.has_same_status() {
+            *self.status.lock() = state.status();
         }
-        *self.status.lock() = state.status();
+        if needs_watch && !self.is_deferred.load(Relaxed) {
+            self.is_deferred.store(true, Relaxed);
+            self.node.sql().deferred.add(self.node.runtime(), Arc::<Inner>::downgrade(self));
+        }
+    }
+}
+
+impl Start for Inner {
+    fn start(self: Arc<Self>) {
+        self.is_deferred.store(false, Relaxed);
+        let status = self.status.lock();
+        let is_open = status.in_transaction && status.failure.is_none();
+        drop(status);
+        if is_open {
+            env::spawn(timeouts::watch(Arc::downgrade(&self.state)));
+        }
     }
 }
 

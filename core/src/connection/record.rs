@@ -148,7 +148,7 @@ impl Record {
         self.needs_connection |= attached == AttachedUse::Combined;
         let step =
             Step { timestamp_us, seed, seen, tables: access.tables.iter().cloned().collect() };
-        let counts = result.as_ref().ok().map(|result| result.counts.clone());
+        let counts = result.as_ref().ok().and_then(|result| result.counts.clone());
         self.push(Entry { statement, step, counts, is_local, is_own: false });
         result
     }

@@ -19,84 +19,91 @@ use quorumlite_sqlite::{Observed, Outcome};
 #[derive(Clone, Default)]
 pub struct TransactionResult {
     rows: Rows,
-    pub(super) counts: Arc<Counts>,
+    /// `rows_affected` and `last_insert_rowid`, when the statement ran here.
+    counted: (u64, i64),
+    /// A commit neither validates nor updates it.
+    indirect: u64,
+    /// Present if the statement belongs to an optimistic transaction, whose commit sets them.
+    pub(super) counts: Option<Arc<Counts>>,
 }
 
-/// `rows_affected` and `last_insert_rowid`.
+/// `rows_affected` and `last_insert_rowid` of a statement that is recorded.
 #[derive(Default)]
 pub(super) struct Counts {
     provisional: (u64, i64),
     settled: OnceLock<(u64, i64)>,
     is_read: (AtomicBool, AtomicBool),
-    /// A commit neither validates nor updates it.
-    indirect: u64,
     outbox_id: OnceLock<Option<u64>>,
-    /// The statement belongs to an optimistic transaction, whose commit sets `outbox_id`.
-    is_recorded: bool,
 }
 
 impl TransactionResult {
-    pub(crate) fn new(outcome: Outcome, is_settled: bool) -> TransactionResult {
-        TransactionResult::with(outcome, is_settled, false)
+    /// A result that is final.
+    pub(crate) fn new(outcome: Outcome) -> TransactionResult {
+        TransactionResult {
+            rows: outcome.rows,
+            counted: (outcome.rows_affected, outcome.last_insert_rowid),
+            indirect: outcome.indirect_changes,
+            counts: None,
+        }
     }
 
     pub(super) fn recorded(outcome: Outcome, is_settled: bool) -> TransactionResult {
-        TransactionResult::with(outcome, is_settled, true)
-    }
-
-    fn with(outcome: Outcome, is_settled: bool, is_recorded: bool) -> TransactionResult {
-        let provisional = (outcome.rows_affected, outcome.last_insert_rowid);
-        let indirect = outcome.indirect_changes;
+        let result = TransactionResult::new(outcome);
+        let provisional = result.counted;
         let settled = if is_settled { provisional.into() } else { OnceLock::new() };
-        let counts = Counts { provisional, settled, indirect, is_recorded, ..Counts::default() };
-        TransactionResult { rows: outcome.rows, counts: counts.into() }
+        let counts = Counts { provisional, settled, ..Counts::default() };
+        TransactionResult { counts: Some(counts.into()), ..result }
     }
 
     pub(crate) fn of_rows(rows: Rows) -> TransactionResult {
-        TransactionResult::new(Outcome { rows, ..Outcome::default() }, true)
+        TransactionResult { rows, ..TransactionResult::default() }
+    }
+
+    pub(crate) fn into_rows(self) -> Rows {
+        self.rows
     }
 
     /// A copy that shares the counters.
     pub(super) fn without_rows(&self) -> TransactionResult {
-        TransactionResult { rows: Rows::default(), counts: self.counts.clone() }
+        TransactionResult { rows: Rows::default(), counts: self.counts.clone(), ..*self }
     }
 
     /// Whether no commit can change the counters or the outbox ID, so that a binding may copy them.
     #[doc(hidden)]
     pub fn is_final(&self) -> bool {
-        !self.counts.is_recorded || self.counts.outbox_id.get().is_some()
+        self.counts.as_ref().is_none_or(|counts| counts.outbox_id.get().is_some())
     }
 
-    /// `rows_affected`, which stays free to change.
-    pub(crate) fn peek_rows_affected(&self) -> u64 {
-        self.counts.peek().0
+    /// `rows_affected` and `last_insert_rowid`, which stay free to change.
+    pub(crate) fn peek(&self) -> (u64, i64) {
+        self.counts.as_ref().map_or(self.counted, |counts| counts.peek())
     }
 
     pub(crate) fn indirect_changes(&self) -> u64 {
-        self.counts.indirect
+        self.indirect
     }
 
     /// Whether the counters are final.
     #[doc(hidden)]
     pub fn is_settled(&self) -> bool {
-        self.counts.settled.get().is_some()
+        self.counts.as_ref().is_none_or(|counts| counts.settled.get().is_some())
     }
 
     /// Rows inserted, updated or deleted by the statement itself.
     pub fn rows_affected(&self) -> u64 {
-        self.counts.read(&self.counts.is_read.0).0
+        self.counts.as_ref().map_or(self.counted, |counts| counts.read(&counts.is_read.0)).0
     }
 
     /// The rowid of the last row that the statement inserted, or 0. Using `last_insert_rowid()` in
     /// SQL instead avoids conflicts.
     pub fn last_insert_rowid(&self) -> i64 {
-        self.counts.read(&self.counts.is_read.1).1
+        self.counts.as_ref().map_or(self.counted, |counts| counts.read(&counts.is_read.1)).1
     }
 
     /// The ID of the statement's transaction in the outbox, once the option `offline_writes` has
     /// committed it there. The cluster has not confirmed it then.
     pub fn outbox_id(&self) -> Option<u64> {
-        self.counts.outbox_id.get().copied().flatten()
+        *self.counts.as_ref()?.outbox_id.get()?
     }
 
     /// The rows of a query or a RETURNING clause. They have to be the same when the transaction

@@ -55,7 +55,7 @@ pub(crate) struct State {
 /// Where the SQLite connection comes from.
 pub(super) enum Source {
     Own(Box<Connection>),
-    Pooled(Box<Pooled>),
+    Pooled(Pooled),
 }
 
 /// The state of a transaction that has begun and not ended.
@@ -112,6 +112,18 @@ pub(crate) struct Status {
     pub(crate) has_temporary: bool,
 }
 
+impl Status {
+    /// Follows a session's INSERT, UPDATE or DELETE.
+    pub(super) fn note_change(&mut self, result: &TransactionResult) {
+        let (changes, rowid) = result.peek();
+        self.total_changes += changes + result.indirect_changes();
+        self.last_change = Some(result.without_rows());
+        if rowid != 0 {
+            self.last_insert = Some(result.without_rows());
+        }
+    }
+}
+
 impl State {
     pub(super) fn new(
         node: &Backend,
@@ -150,7 +162,7 @@ impl State {
         self.open.as_ref().is_some_and(|open| !open.cancel.ended())
     }
 
-    pub(super) fn has_lock(&mut self) -> bool {
+    pub(crate) fn has_lock(&mut self) -> bool {
         self.opened().is_some_and(|connection| connection.native().has_lock())
     }
 
@@ -182,27 +194,31 @@ impl State {
         }
     }
 
-    /// Returns the two signals for a new task that enforces the timeouts, if one is needed.
-    pub(super) fn end_call(&mut self) -> Option<(Cancel, Cancel)> {
+    /// Returns whether a transaction is open whose timeouts no task enforces yet.
+    pub(super) fn end_call(&mut self) -> bool {
         if self.open.is_none() && !self.is_session() {
             self.release();
         }
         self.release_descriptors_if_idle();
-        let open = self.open.as_mut()?;
+        let Some(open) = &mut self.open else { return false };
         open.idle_since = env::now();
-        if open.watched.is_some() {
-            return None;
-        }
-        let ended = Cancel::new();
-        open.watched = Some(ended.on_drop());
-        Some((open.cancel.clone(), ended))
+        open.watched.is_none()
     }
 
     pub(super) fn status(&mut self) -> Status {
-        let in_transaction = self.open.is_some() || self.failure.is_some();
-        let failure = self.failure.clone();
-        let has_write_lock = self.has_lock();
-        Status { in_transaction, has_write_lock, failure, ..self.status.clone() }
+        self.status.in_transaction = self.open.is_some() || self.failure.is_some();
+        self.status.has_write_lock = self.has_lock();
+        Status { failure: self.failure.clone(), ..self.status.clone() }
+    }
+
+    /// Whether the last result of [`State::status`] still holds. While the one transaction of a
+    /// handle that is no session stays open, callers only ask whether it has the write lock.
+    pub(super) fn has_same_status(&mut self) -> bool {
+        let has_lock = self.has_lock();
+        !self.is_session()
+            && self.open.is_some()
+            && self.status.in_transaction
+            && self.status.has_write_lock == has_lock
     }
 
     /// Gives the connection up, which rolls back. This does not block.
@@ -218,6 +234,7 @@ impl State {
     }
 
     /// Opens the connection, unless it is open.
+    #[inline]
     pub(crate) fn connection(&mut self) -> Result<&mut Connection> {
         if self.connection.is_none() {
             self.connect()?;
@@ -225,6 +242,7 @@ impl State {
         self.opened().ok_or_else(Error::closed)
     }
 
+    #[inline(never)]
     fn connect(&mut self) -> Result<()> {
         let sql = self.node.sql();
         let options = self.node.vfs_options(self.options.timeout);
@@ -245,10 +263,7 @@ impl State {
             }
             _ => {
                 let scope = if self.options.read_only { Scope::Query } else { Scope::Write };
-                (
-                    Source::Pooled(sql.pool.take(&sql.database, scope, sql.origin)?.into()),
-                    sql.settings,
-                )
+                (Source::Pooled(sql.pool.take(&sql.database, scope, sql.origin)?), sql.settings)
             }
         };
         self.adopt(source, settings)

@@ -7,7 +7,8 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::{env, params};
 use quorumlite_cluster::check_size;
 use quorumlite_sqlite::{
-    Access, Cursor, Limits, Outcome, Verb, after_blanks, changes_like, locate, timed_out,
+    Access, Connection, Cursor, Limits, Outcome, Verb, after_blanks, changes_like, locate,
+    timed_out,
 };
 
 use super::options::TransactionMode;
@@ -28,7 +29,7 @@ impl State {
     /// Runs a statement of the application.
     pub(crate) fn run(
         &mut self,
-        statement: Statement,
+        statement: &Statement,
         limits: &Limits,
     ) -> Result<TransactionResult> {
         self.run_into(statement, limits, None)
@@ -38,7 +39,7 @@ impl State {
     /// file.
     pub(crate) fn run_streaming(
         &mut self,
-        statement: Statement,
+        statement: &Statement,
         limits: &Limits,
     ) -> Result<(TransactionResult, Option<RowStream>)> {
         let mut spool = Spool::new(self.node.sql().pool.mount().dir());
@@ -51,91 +52,104 @@ impl State {
 
     pub(crate) fn run_into(
         &mut self,
-        statement: Statement,
+        statement: &Statement,
         limits: &Limits,
         sink: Sink<'_>,
     ) -> Result<TransactionResult> {
         self.prepare(limits)?;
-        let Some(statement) = self.adapt_to_migration(statement, limits)? else {
+        let Some(settings) = self.adapt_to_migration(statement, limits)? else {
             return Ok(TransactionResult::default());
         };
+        let verb = Verb::of(&statement.sql);
+        let connection = self.begin_statement(verb)?;
+        let own = connection.settings();
+        let settings = settings.or(own);
+        connection.configure(settings)?;
+        let result = match verb {
+            Verb::Read => self.execute(statement, verb, limits, sink),
+            _ => self.execute(statement, verb, &for_write(limits), sink),
+        };
+        if settings != own {
+            self.connection()?.configure(own)?;
+        }
+        if let Ok(result) = &result
+            && verb == Verb::Change
+            && self.is_session()
+        {
+            self.status.note_change(result);
+        }
+        self.end_statement(verb, result.as_ref().err())?;
+        result
+    }
+
+    fn begin_statement(&mut self, verb: Verb) -> Result<&mut Connection> {
         // A failed look at the statement can end the transaction, and it would then commit alone.
         if self.open.is_some() && !self.connection()?.in_transaction() {
             return Err(self.lose_snapshot());
         }
-        let verb = Verb::of(&statement.sql);
         if let Some(open) = &mut self.open {
             open.has_run_change |= verb == Verb::Change;
         }
-        // A write whose rows were refused would have its effect anyway.
-        let limits = &Limits {
-            max_bytes: if verb == Verb::Read { limits.max_bytes } else { usize::MAX },
-            ..limits.clone()
-        };
-        let own = self.connection()?.settings();
-        let settings = statement.settings.or(own);
-        self.connection()?.configure(settings)?;
-        let result = self.execute(statement, limits, sink);
-        if settings != own {
-            self.connection()?.configure(own)?;
+        self.connection()
+    }
+
+    fn end_statement(&mut self, verb: Verb, error: Option<&Error>) -> Result<()> {
+        if self.open.is_none() {
+            self.record_position();
         }
-        let has_transaction = self.connection()?.in_transaction();
-        match (&result, &mut self.open) {
-            (Err(error), Some(_))
-                if !has_transaction || error.has_cause(ConflictCause::StaleBase) =>
-            {
-                self.abort(rolled_back(error))
-            }
-            (_, Some(_)) => {}
-            (_, None) => self.record_position(),
+        let Some(error) = error else { return Ok(()) };
+        if self.open.is_some()
+            && (!self.connection()?.in_transaction() || error.has_cause(ConflictCause::StaleBase))
+        {
+            self.abort(rolled_back(error));
         }
-        if verb == Verb::Change && self.is_session() {
-            match &result {
-                Ok(result) => self.note_change(result),
-                Err(_) if self.connection()?.changes() == 0 => self.status.last_change = None,
-                Err(_) => {}
-            }
+        if verb == Verb::Change && self.is_session() && self.connection()?.changes() == 0 {
+            self.status.last_change = None;
         }
-        result
+        Ok(())
     }
 
     fn execute(
         &mut self,
-        mut statement: Statement,
+        statement: &Statement,
+        verb: Verb,
         limits: &Limits,
         sink: Sink<'_>,
     ) -> Result<TransactionResult> {
-        let access = self.access(&statement, limits)?;
+        let access = self.access(statement, verb, limits)?;
         let is_session = self.is_session();
         let connection = self.connection.as_mut().ok_or_else(Error::closed)?.get();
+        let Statement { sql, params, .. } = statement;
         match self.open.as_mut().and_then(|open| open.record.as_mut()).zip(access) {
             Some((record, access)) => {
                 if is_session && access.reads_last_rowid && !record.may_set_rowid {
                     record.add_own(SET_ROWID, params![connection.last_insert_rowid()]);
                 }
-                statement.settings = connection.settings();
+                let statement = Statement { settings: connection.settings(), ..statement.clone() };
                 record.run(connection, statement, &access, limits, sink)
             }
             // A recorded query runs to its end, because the leader compares its whole result.
-            None if statement.needs_only_first_row => connection
-                .execute_to_first_row(&statement.sql, &statement.params, limits)
-                .map(|result| TransactionResult::new(result, true)),
-            None => connection
-                .execute_into(&statement.sql, &statement.params, limits, sink)
-                .map(|result| TransactionResult::new(result, true)),
+            None if statement.needs_only_first_row => {
+                connection.execute_to_first_row(sql, params, limits).map(TransactionResult::new)
+            }
+            None => connection.execute_into(sql, params, limits, sink).map(TransactionResult::new),
         }
     }
 
     /// What `statement` does, if that matters. Takes the write lock if it is due.
-    fn access(&mut self, statement: &Statement, limits: &Limits) -> Result<Option<Arc<Access>>> {
-        self.status.has_extensions |= self.is_session() && changes_like(&statement.sql);
-        let is_recorded = self.open.as_ref().is_some_and(|open| open.record.is_some());
-        let may_create = self.is_session() && Verb::of(&statement.sql) == Verb::Other;
-        let connection = self.connection()?;
-        if !is_recorded && !may_create {
+    fn access(
+        &mut self,
+        statement: &Statement,
+        verb: Verb,
+        limits: &Limits,
+    ) -> Result<Option<Arc<Access>>> {
+        self.status.has_extensions |=
+            self.is_session() && verb != Verb::Change && changes_like(&statement.sql);
+        let may_create = self.is_session() && verb == Verb::Other;
+        if !self.is_recorded() && !may_create {
             return Ok(None);
         }
-        let access = connection.access(&statement.sql, limits)?;
+        let access = self.connection()?.access(&statement.sql, limits)?;
         if access.changes_attached && self.is_always_optimistic() {
             return Err(write_to_attached());
         }
@@ -152,13 +166,8 @@ impl State {
         Ok(Some(access))
     }
 
-    fn note_change(&mut self, result: &TransactionResult) {
-        let (changes, rowid) = result.counts.peek();
-        self.status.total_changes += changes + result.indirect_changes();
-        self.status.last_change = Some(result.without_rows());
-        if rowid != 0 {
-            self.status.last_insert = Some(result.without_rows());
-        }
+    fn is_recorded(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| open.record.is_some())
     }
 
     /// Runs `statements` atomically within the open transaction.
@@ -177,7 +186,7 @@ impl State {
                         Ok(TransactionResult::default())
                     }
                     _ if env::now() >= limits.deadline => Err(timed_out()),
-                    _ => this.run(statement.clone(), limits),
+                    _ => this.run(statement, limits),
                 };
                 result.map_err(|error| locate(error, position, statements.len()))
             };
@@ -194,24 +203,56 @@ impl State {
     ) -> Result<TransactionResult> {
         self.prepare(limits)?;
         self.lock(limits)?;
-        let total = self.atomically(|this| {
+        self.atomically(|this| {
             let mut total = Outcome::default();
-            for (position, params) in rows.iter().enumerate() {
-                let result = if env::now() >= limits.deadline {
-                    Err(timed_out())
-                } else {
-                    this.run(Statement::new(sql, params.clone()), limits)
-                };
-                let result = result.map_err(|error| locate(error, position, rows.len()))?;
+            let mut done = 0;
+            let ran = this.run_each(sql, rows, limits, |result| {
                 total.rows_affected += result.rows_affected();
                 total.indirect_changes += result.indirect_changes();
                 if result.last_insert_rowid() != 0 {
                     total.last_insert_rowid = result.last_insert_rowid();
                 }
+                done += 1;
+            });
+            ran.map_err(|error| locate(error, done, rows.len()))?;
+            Ok(TransactionResult::new(total))
+        })
+    }
+
+    /// Runs `sql` for each of `rows`, and gives each result to `each`, up to the first error.
+    fn run_each(
+        &mut self,
+        sql: &str,
+        rows: &[Params],
+        limits: &Limits,
+        mut each: impl FnMut(&TransactionResult),
+    ) -> Result<()> {
+        let verb = Verb::of(sql);
+        if rows.is_empty()
+            || verb != Verb::Change
+            || self.is_recorded()
+            || self.migration().is_some()
+        {
+            for params in rows {
+                if env::now() >= limits.deadline {
+                    return Err(timed_out());
+                }
+                each(&self.run(&Statement::new(sql, params.clone()), limits)?);
             }
-            Ok(total)
-        })?;
-        Ok(TransactionResult::new(total, true))
+            return Ok(());
+        }
+        self.begin_statement(verb)?;
+        let is_session = self.is_session();
+        let connection = self.connection.as_mut().ok_or_else(Error::closed)?.get();
+        let ran = connection.execute_many(sql, rows, &for_write(limits), |outcome| {
+            let result = TransactionResult::new(outcome);
+            if is_session {
+                self.status.note_change(&result);
+            }
+            each(&result);
+        });
+        self.end_statement(verb, ran.as_ref().err())?;
+        ran
     }
 
     pub(super) fn open_cursor(
@@ -237,6 +278,11 @@ impl State {
         }
         fetched
     }
+}
+
+/// A write whose rows were refused would have its effect anyway.
+fn for_write(limits: &Limits) -> Limits {
+    Limits { max_bytes: usize::MAX, ..limits.clone() }
 }
 
 fn write_to_attached() -> Error {

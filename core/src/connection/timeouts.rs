@@ -14,8 +14,11 @@ use super::state::{Purpose, State};
 /// How often an idle holder of the write lock asks whether anybody is waiting.
 const HOLDER_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Runs until the transaction has `ended`, and rolls it back if it is cancelled.
-pub(super) async fn watch(state: Weak<Mutex<State>>, cancel: Cancel, ended: Cancel) {
+/// Runs until the open transaction has ended, and rolls it back if it is cancelled. It does nothing
+/// if there is none, or another task does this.
+pub(super) async fn watch(state: Weak<Mutex<State>>) {
+    let Some(first) = state.upgrade() else { return };
+    let Some((cancel, ended)) = first.lock_owned().await.begin_watch() else { return };
     let enforce = async {
         // A running call has a deadline of its own.
         while let Some(state) = state.upgrade() {
@@ -44,6 +47,14 @@ pub(super) async fn watch(state: Weak<Mutex<State>>, cancel: Cancel, ended: Canc
 }
 
 impl State {
+    /// Returns the signals that the transaction is cancelled, and that it has ended.
+    fn begin_watch(&mut self) -> Option<(Cancel, Cancel)> {
+        let open = self.open.as_mut().filter(|open| open.watched.is_none())?;
+        let ended = Cancel::new();
+        open.watched = Some(ended.on_drop());
+        Some((open.cancel.clone(), ended))
+    }
+
     fn due(&self) -> Option<Instant> {
         let open = self.open.as_ref()?;
         let [idle, total] = [self.options.idle_timeout, self.options.total_timeout]

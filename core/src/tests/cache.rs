@@ -73,3 +73,23 @@ async fn an_idle_connection_does_not_fail_a_later_database_of_its_name() {
     }
     node.close().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_that_is_dropped_returns_its_connection_without_its_snapshot() {
+    let (node, tenants) = open(Config::new(":memory:"), 1, 1).await;
+    let tenant = &tenants[0];
+    let pool = &node.core_for_test().reads.pool;
+    let count = "SELECT count(*) FROM t0";
+    opened_by(count, &node, &tenants).await;
+    let before = pool.opened();
+    for rows in 0..20 {
+        let options = TransactionOptions { read_only: true, ..Default::default() };
+        let transaction = tenant.begin(options).unwrap();
+        assert_eq!(transaction.query_value(count, ()).await.unwrap(), Some(rows));
+        drop(transaction);
+        tenant.execute("INSERT INTO t0 DEFAULT VALUES", ()).await.unwrap();
+    }
+    // The task that watches a transaction may still hold its connection for a moment.
+    assert!(pool.opened() - before < 10);
+    node.close().await.unwrap();
+}

@@ -60,6 +60,55 @@ fn a_program_without_tokio_has_transactions_sessions_and_streams() {
 }
 
 #[test]
+fn many_rows_of_one_statement_have_their_own_results_and_errors() {
+    let (_dir, db) = open();
+    let session = db.session(SessionOptions::default()).unwrap();
+    let texts = |from: i64, to: i64| (from..to).map(|v| params![format!("v{v}")]);
+    let check = |db: &Connection| {
+        db.execute("DELETE FROM t", ()).unwrap();
+        let returning = texts(0, 150).map(|params| (format!("{INSERT} RETURNING v"), params));
+        for (id, result) in (1..).zip(db.execute_batch(returning).unwrap()) {
+            assert_eq!((result.rows_affected(), result.last_insert_rowid()), (1, id));
+            assert_eq!(result.rows().values(), [[Value::from(format!("v{}", id - 1))]]);
+        }
+        for position in [1, 64, 65, 130] {
+            for (wrong, reason) in [(params!["v0"], "UNIQUE"), (params![1, 2], "the statement")] {
+                let mut rows = Vec::from_iter(texts(150, 300));
+                rows[position - 1] = wrong;
+                let error = db.execute_many(INSERT, rows).unwrap_err();
+                let expected = format!("statement {position}: {reason}");
+                assert!(error.message().starts_with(&expected), "{error}");
+            }
+        }
+        let or_ignore = "INSERT OR IGNORE INTO t(v) VALUES (?)";
+        let rows = texts(100, 200).chain(texts(0, 1)).collect();
+        let total = db.execute_many(or_ignore, rows).unwrap();
+        assert_eq!((total.rows_affected(), total.last_insert_rowid(), count(db)), (50, 200, 200));
+        Ok(())
+    };
+    check(&db).unwrap();
+    db.transaction(check).unwrap();
+    check(&session).unwrap();
+}
+
+#[test]
+fn each_transaction_of_a_session_has_its_timeouts() {
+    let (_dir, db) = open();
+    let idle_timeout = Duration::from_millis(50);
+    let session = db.session(SessionOptions { idle_timeout, ..Default::default() }).unwrap();
+    for round in 0..3 {
+        session.execute("BEGIN", ()).unwrap();
+        session.execute("ROLLBACK", ()).unwrap();
+        session.execute("BEGIN IMMEDIATE", ()).unwrap();
+        // It returns once the session has lost the lock.
+        db.execute(INSERT, params![round]).unwrap();
+        let error = session.execute("SELECT 1", ()).unwrap_err();
+        assert_eq!(error.code(), ErrorCode::BusyWriteLockLost);
+        session.execute("ROLLBACK", ()).unwrap();
+    }
+}
+
+#[test]
 fn sql_runs_on_the_thread_that_calls() {
     let (_dir, db) = open();
     let session = db.node().session(SessionOptions::default()).unwrap();

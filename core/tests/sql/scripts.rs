@@ -62,6 +62,40 @@ async fn a_script_can_rebuild_a_table_through_a_temporary_table() {
     assert_eq!(count(&node, "SELECT sum(a) FROM t").await, 4);
 }
 
+/// Such inserts share one compiled statement.
+#[tokio::test(flavor = "multi_thread")]
+async fn inserts_that_differ_only_in_their_values_follow_the_schema() {
+    let (_dir, node) = standalone().await;
+    let script = "CREATE TABLE t(a); INSERT INTO t VALUES (1);
+        CREATE TRIGGER x AFTER INSERT ON t BEGIN UPDATE t SET a = a * 10; END;
+        INSERT INTO t VALUES (2);
+        CREATE TEMP TABLE t(a); INSERT INTO t VALUES (400); DROP TABLE temp.t;
+        ALTER TABLE t RENAME TO old; CREATE TABLE t(a TEXT); INSERT INTO t VALUES (3);";
+    assert_eq!(load(&node, script).await.unwrap().rows_affected, 4);
+    assert_eq!(count(&node, "SELECT sum(a) FROM old").await, 30);
+    assert_eq!(count(&node, "SELECT count(*) FROM t WHERE typeof(a) = 'text'").await, 1);
+
+    let script = "INSERT INTO t VALUES (4); ALTER TABLE t ADD b;\nINSERT INTO t VALUES (5);";
+    let error = load(&node, script).await.unwrap_err();
+    assert_eq!(error.message(), "line 2: table t has 2 columns but 1 values were supplied");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn foreign_keys_are_on_again_after_the_rows_of_a_dump() {
+    let (_dir, node) = standalone().await;
+    let script = r#"BEGIN TRANSACTION;
+        CREATE TABLE c(p REFERENCES p ON DELETE CASCADE);
+        INSERT INTO "c" VALUES(1);
+        INSERT INTO "c" VALUES(2);
+        CREATE TABLE p(id INTEGER PRIMARY KEY);
+        INSERT INTO "p" VALUES(1);
+        INSERT INTO "p" VALUES(2);
+        DELETE FROM p WHERE id = 1;
+        COMMIT;"#;
+    load(&node, script).await.unwrap();
+    assert_eq!(count(&node, "SELECT sum(p) FROM c").await, 2);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_setting_does_not_split_a_transaction() {
     let (_dir, node) = standalone().await;

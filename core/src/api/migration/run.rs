@@ -353,7 +353,7 @@ async fn check_skipped_actions(transaction: &Transaction, unchecked: &Unchecked)
 async fn run_statements(transaction: &Transaction, statements: Statements) -> Result<()> {
     for (statement, origin) in statements.all {
         match transaction
-            .call(|state, limits| state.run_into(statement, limits, Some(&mut |_| Ok(()))))
+            .call(move |state, limits| state.run_into(&statement, limits, Some(&mut |_| Ok(()))))
             .await
         {
             // It would tune only the connection, as `journal_mode` or `cache_size` do.

@@ -10,13 +10,17 @@ use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::{Aggregate, Scope, StatementInfo, is_query, reads_connection_state};
+use quorumlite_sqlite::{
+    Aggregate, Limits, Scope, StatementInfo, is_query, reads_connection_state,
+};
 
 use super::options::SessionOptions;
 use super::statements::{self, Streamed};
 use crate::backend::Backend;
 use crate::connection::row_stream::RowStream;
-use crate::connection::{Intent, Purpose, SharedConnection, TransactionResult, query_stream};
+use crate::connection::{
+    Intent, Purpose, SharedConnection, State, TransactionResult, query_stream,
+};
 use crate::options::ReadOptions;
 
 /// A query with a larger result runs again, and streams it.
@@ -100,8 +104,15 @@ impl Session {
     }
 
     async fn run_untraced(&self, statement: Statement, streams: bool) -> Result<Streamed> {
-        if let Some(result) = self.connection.run_inline(&statement).await {
-            return result.map(|result| (result, None));
+        let mode = self.options.transaction_mode;
+        let mut stream = None;
+        let run_here = |state: &mut State, limits: &Limits| {
+            let result;
+            (result, stream) = statements::execute(state, &statement, mode, streams, limits)?;
+            Ok(result)
+        };
+        if let Some(result) = self.connection.run_at_once(&statement, run_here).await {
+            return result.map(|result| (result, stream));
         }
         // This lets the pool learn which queries are quick enough to run inline.
         if let Some(query) = self.for_pool(&statement) {
@@ -121,11 +132,10 @@ impl Session {
                 rows => return Ok((TransactionResult::of_rows(rows?), None)),
             }
         }
-        let mode = self.options.transaction_mode;
         let intent = statements::intent(&statement.sql, mode);
         self.connection
             .call_to(intent, move |state, limits| {
-                statements::execute(state, statement, mode, streams, limits)
+                statements::execute(state, &statement, mode, streams, limits)
             })
             .await
     }

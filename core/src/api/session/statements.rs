@@ -23,13 +23,15 @@ pub(crate) type Streamed = (TransactionResult, Option<RowStream>);
 /// Runs one statement of any kind. A plain BEGIN has `mode`.
 pub(crate) fn execute(
     state: &mut State,
-    mut statement: Statement,
+    statement: &Statement,
     mode: TransactionMode,
     streams: bool,
     limits: &Limits,
 ) -> Result<Streamed> {
-    keep_children(state, &mut statement);
-    let is = |words: &[&str]| is_one_of(first_keyword(&statement.sql), words);
+    let adapted = keeping_children(state, statement);
+    let statement = adapted.as_ref().unwrap_or(statement);
+    let keyword = first_keyword(&statement.sql);
+    let is = |words: &[&str]| is_one_of(keyword, words);
     if is(&["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"]) {
         return control(state, &statement.sql, mode, limits)
             .map(|()| (TransactionResult::default(), None));
@@ -44,7 +46,7 @@ pub(crate) fn execute(
                        because the leader runs its writes: use GLOB";
         return Err(Error::new(ErrorCode::ForbiddenPragma, message));
     }
-    let run = |state: &mut State, statement| {
+    let run = |state: &mut State| {
         if streams {
             state.run_streaming(statement, limits)
         } else {
@@ -57,13 +59,13 @@ pub(crate) fn execute(
     {
         return write(state, limits, |state| {
             if state.uses_vectors(&statement.sql, limits)? {
-                state.atomically(|state| run(state, statement.clone()))
+                state.atomically(run)
             } else {
-                run(state, statement.clone())
+                run(state)
             }
         });
     }
-    reporting(state, |state| run(state, statement))
+    reporting(state, run)
 }
 
 /// Whether `sql` will probably ask for the write lock. A plain BEGIN has `mode`.
@@ -74,19 +76,16 @@ pub(super) fn intent(sql: &str, mode: TransactionMode) -> Intent {
 }
 
 /// Migration tools turn foreign keys off after BEGIN to rebuild a table. Its DROP must not cascade
-/// then.
-fn keep_children(state: &mut State, statement: &mut Statement) {
-    let Some(open) = state.transaction() else { return };
-    match first_keyword(&statement.sql) {
-        keyword if is_one_of(keyword, &["PRAGMA"]) => {
-            open.wants_keys_off |=
-                setting_of(&statement.sql) == Some((ConnectionSetting::ForeignKeys, false));
-        }
-        keyword if is_one_of(keyword, &["DROP"]) && open.wants_keys_off => {
-            statement.settings = statement.settings.with(ConnectionSetting::ForeignKeys, false);
-        }
-        _ => {}
-    }
+/// then, and is replaced by the result.
+fn keeping_children(state: &mut State, statement: &Statement) -> Option<Statement> {
+    let open = state.transaction()?;
+    let keyword = first_keyword(&statement.sql);
+    open.wants_keys_off |= is_one_of(keyword, &["PRAGMA"])
+        && setting_of(&statement.sql) == Some((ConnectionSetting::ForeignKeys, false));
+    (open.wants_keys_off && is_one_of(keyword, &["DROP"])).then(|| {
+        let settings = statement.settings.with(ConnectionSetting::ForeignKeys, false);
+        Statement { settings, ..statement.clone() }
+    })
 }
 
 /// Whether `sql` is a PRAGMA that writes to the database.

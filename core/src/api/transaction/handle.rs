@@ -1,10 +1,11 @@
 //! [`Transaction`]: the public handle.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use futures_util::stream::{self, StreamExt};
+use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
@@ -45,12 +46,15 @@ pub struct Transaction {
 }
 
 /// Ends the streams that compute their rows on demand. They share the connection, and would outlive
-/// the transaction's last handle.
-struct Streams(Cancel);
+/// the transaction's last handle. It is empty until the first one opens.
+#[derive(Default)]
+struct Streams(OnceLock<Cancel>);
 
 impl Streams {
     fn end(&self) {
-        self.0.fail(over());
+        if let Some(cancel) = self.0.get() {
+            cancel.fail(over());
+        }
     }
 }
 
@@ -67,7 +71,7 @@ impl Transaction {
         options: TransactionOptions,
         after: u64,
     ) -> Result<Transaction> {
-        let streams = options.read_only.then(|| Streams(Cancel::child([node.closing()])).into());
+        let streams = options.read_only.then(Arc::default);
         let connection = SharedConnection::new(node, Purpose::Transaction, options, after)?;
         Ok(Transaction { connection, streams, is_managed: false })
     }
@@ -102,15 +106,29 @@ impl Transaction {
 
     pub(crate) async fn run_query(&self, statement: Statement) -> Result<Rows> {
         let trace = self.connection.node().trace(&statement.sql);
-        let query = async {
-            let statement = only_read(statement)?;
-            let result = match self.connection.run_inline(&statement).await {
-                Some(result) => result,
-                None => self.call(|state, limits| state.run(statement, limits)).await,
-            };
-            Ok(result?.take_rows())
+        let result = match check_only_reads(&statement) {
+            Ok(()) => self.run(statement, Intent::Read).await,
+            Err(error) => Err(error),
         };
-        trace.finish(query.await)
+        trace.finish(result.map(TransactionResult::into_rows))
+    }
+
+    pub(crate) async fn run_write(&self, statement: Statement) -> Result<TransactionResult> {
+        let trace = self.connection.node().trace(&statement.sql);
+        let is_change = Verb::of(&statement.sql) == Verb::Change;
+        let intent = if is_change { Intent::Write } else { Intent::Read };
+        trace.finish(self.run(statement, intent).await)
+    }
+
+    async fn run(&self, statement: Statement, intent: Intent) -> Result<TransactionResult> {
+        let run_here = |state: &mut State, limits: &Limits| {
+            state.within_transaction(limits, |state, limits| run(state, &statement, intent, limits))
+        };
+        if let Some(result) = self.connection.run_at_once(&statement, run_here).await {
+            return result;
+        }
+        boxed(self.call_to(intent, move |state, limits| run(state, &statement, intent, limits)))
+            .await
     }
 
     /// Like [`Database::query_one`](crate::Database::query_one), within this transaction. In an
@@ -159,13 +177,14 @@ impl Transaction {
     }
 
     async fn open_stream(&self, statement: Statement) -> Result<RowStream> {
-        let statement = only_read(statement)?;
+        check_only_reads(&statement)?;
         let closing = self.connection.node().closing();
         if let Some(streams) = &self.streams {
-            return self.connection.open_cursor(statement, &streams.0).await;
+            let cancel = streams.0.get_or_init(|| Cancel::child([closing]));
+            return self.connection.open_cursor(statement, cancel).await;
         }
         let (mut result, stream) =
-            self.call(|state, limits| state.run_streaming(statement, limits)).await?;
+            self.call(move |state, limits| state.run_streaming(&statement, limits)).await?;
         Ok(stream.unwrap_or_else(|| {
             RowStream::new(result.take_rows(), stream::empty().boxed(), closing)
         }))
@@ -183,21 +202,7 @@ impl Transaction {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<TransactionResult> {
-        let statement = Statement::new(sql, params);
-        let trace = self.connection.node().trace(&statement.sql);
-        if let Some(result) = self.connection.run_inline(&statement).await {
-            return trace.finish(result);
-        }
-        let is_change = Verb::of(&statement.sql) == Verb::Change;
-        let intent = if is_change { Intent::Write } else { Intent::Read };
-        let execute = self.call_to(intent, move |state, limits| {
-            if is_change && state.uses_vectors(&statement.sql, limits)? {
-                state.atomically(|state| state.run(statement, limits))
-            } else {
-                state.run(statement, limits)
-            }
-        });
-        trace.finish(execute.await)
+        self.run_write(Statement::new(sql, params)).await
     }
 
     /// Runs several writing statements atomically.
@@ -396,13 +401,27 @@ fn end_savepoint(state: &mut State, number: Option<u64>, keep: bool) -> Result<(
         .inspect_err(|error| state.abort(error.clone()))
 }
 
-fn only_read(statement: Statement) -> Result<Statement> {
+/// Runs one statement, which changes rows if its `intent` is to write.
+fn run(
+    state: &mut State,
+    statement: &Statement,
+    intent: Intent,
+    limits: &Limits,
+) -> Result<TransactionResult> {
+    if intent == Intent::Write && state.uses_vectors(&statement.sql, limits)? {
+        state.atomically(|state| state.run(statement, limits))
+    } else {
+        state.run(statement, limits)
+    }
+}
+
+fn check_only_reads(statement: &Statement) -> Result<()> {
     let writes = match Verb::of(&statement.sql) {
         Verb::Read => false,
         Verb::Change => true,
         Verb::Other => is_definition(&statement.sql),
     };
-    if writes { Err(write_in_query()) } else { Ok(statement) }
+    if writes { Err(write_in_query()) } else { Ok(()) }
 }
 
 fn over() -> Error {
