@@ -47,6 +47,17 @@ impl Policy {
         self.origin != Origin::Application
     }
 
+    /// The strictest policy that treats a query as this one does. The application's queries follow
+    /// the same rules within a transaction and outside.
+    pub(crate) fn for_queries(self) -> Policy {
+        match self {
+            Policy { scope: Scope::Write, origin: Origin::Application } => {
+                Policy { scope: Scope::Query, ..self }
+            }
+            _ => self,
+        }
+    }
+
     /// Whether SQL is kept from writing the schema and shadow tables directly.
     pub(crate) fn is_defensive(self) -> bool {
         self.is_shared() || (self.is_remote() && self.scope != Scope::Script)

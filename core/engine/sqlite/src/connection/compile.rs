@@ -26,7 +26,8 @@ pub(super) const SCHEMA_PROBE: &str = "SELECT 1 FROM sqlite_schema WHERE 0";
 /// Longer SQL is not cached.
 const MAX_CACHED_BYTES: usize = 16 << 10;
 
-/// A statement in the cache. Only calls with the same policy may use it.
+/// A statement in the cache. Only calls with the same policy may use it, or with the same one
+/// [for queries](Policy::for_queries).
 pub(super) struct Cached {
     /// Empty while it runs.
     pub(super) prepared: Cell<Option<Box<Prepared>>>,
@@ -59,6 +60,8 @@ impl Connection {
         if let Some(cached) = cached {
             cached.prepared.set(Some(prepared));
         } else if !self.is_used_once(&prepared) && may_cache(sql, &prepared.access) {
+            let is_query = prepared.verb == Verb::Read && prepared.access.is_read_only;
+            let policy = if is_query { policy.for_queries() } else { policy };
             let prepared = Cell::new(Some(prepared));
             self.statements.insert(sql.to_owned(), Rc::new(Cached { prepared, policy }));
         }
@@ -82,7 +85,9 @@ impl Connection {
             Some((last, cached)) if last == sql => Some(cached),
             _ => self.statements.get(sql),
         };
-        cached.filter(|cached| cached.policy == policy).cloned()
+        cached
+            .filter(|cached| cached.policy == policy || cached.policy == policy.for_queries())
+            .cloned()
     }
 
     /// Takes the statement out of its place in the cache, or else compiles it.
@@ -249,4 +254,32 @@ fn trusts_cached_schema(sql: &str) -> bool {
     begins_with(sql, &["EXPLAIN"])
         || Pragma::of(sql).is_some_and(|pragma| pragma.only_inspects())
         || reads_pragma_table(sql, INSPECTING_PRAGMAS)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumlite_base::statement::Params;
+
+    use super::*;
+    use crate::Origin;
+
+    #[test]
+    fn only_queries_are_shared_between_the_scopes_of_a_pool() {
+        let mut connection =
+            Connection::open_plain(":memory:".as_ref(), Default::default()).unwrap();
+        connection.run("CREATE TABLE t(a)", &Limits::none()).unwrap();
+        let mut compilations = |scope, origin, sql| {
+            let before = connection.compiled.count;
+            connection.set_policy(scope, origin);
+            let outcome = connection.execute(sql, &Params::default(), &Limits::none());
+            outcome.ok().map(|_| connection.compiled.count - before)
+        };
+        let (query, insert) = ("SELECT a FROM t", "INSERT INTO t VALUES (1)");
+        assert_eq!(compilations(Scope::Write, Origin::Application, query), Some(1));
+        assert_eq!(compilations(Scope::Query, Origin::Application, query), Some(0));
+        assert_eq!(compilations(Scope::Write, Origin::Application, query), Some(0));
+        assert_eq!(compilations(Scope::Query, Origin::Http, query), Some(1));
+        assert_eq!(compilations(Scope::Write, Origin::Application, insert), Some(1));
+        assert_eq!(compilations(Scope::Query, Origin::Application, insert), None);
+    }
 }
