@@ -37,7 +37,7 @@ bench: $(BENCH_SHIM) ## Time each feature through each interface, beside plain S
 	@$(MAKE) bench-libraries
 	@$(MAKE) bench-worker-python $(addprefix bench-worker-,$(BENCH_BINDINGS))
 	$(BENCH_ENV) $(BIN)/python $(FEATURES) --target $(TARGET) --tool $(TARGET)/release/quorumlite --json $(TARGET)/features.json \
-		--without $(if $(call bench_has,node),,node) $(if $(call bench_has,jvm),,kotlin jdbc) $(if $(call bench_has,swift),,swift) $(BENCH_FLAGS)
+		--without $(if $(call bench_has,node),,node compat) $(if $(call bench_has,jvm),,kotlin jdbc) $(if $(call bench_has,swift),,swift) $(BENCH_FLAGS)
 
 # One command, because another selection of packages would resolve other features and compile the core again.
 bench-libraries: $(STAMPS)/venv
@@ -52,7 +52,6 @@ bench-worker-python: $(STAMPS)/python-tools
 
 bench-worker-node: $(STAMPS)/node
 	node bindings-node/scripts/native.mjs --library $(call release_library,quorumlite_node)
-	cd $(FEATURES)/node && npm install --silent --no-package-lock --ignore-scripts
 
 # The next kotlin-build replaces this package too.
 bench-worker-jvm:

@@ -92,6 +92,7 @@ def all_interfaces(python: Path, tool: Path, target: Path) -> dict[str, Interfac
         "sqlalchemy": Interface(in_python("sqlalchemy")),
         "django": Interface(in_python("django")),
         "node": Interface(["node", HERE / "node/worker.mjs"], compiles=0.15),
+        "compat": Interface(["node", HERE / "node/worker.mjs", "compat"], compiles=0.15),
         "kotlin": Interface([*java, "kotlin"], compiles=0.6),
         "jdbc": Interface([*java, "jdbc"], compiles=0.6),
         "swift": Interface([*swift, target / "swift/benchmarks/release/Worker"]),
