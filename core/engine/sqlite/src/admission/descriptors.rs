@@ -3,7 +3,7 @@
 //! Each kind has a share of its own, because a transaction may wait for a query or a single write.
 //! For the same reason, `main` never waits for the other databases.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use quorumlite_base::budget;
 use quorumlite_base::error::{Error, ErrorCode, Result};
@@ -25,6 +25,9 @@ pub(crate) struct Descriptors {
     all: Arc<Queue>,
     /// The connections of each database, which may not take the whole share.
     connections: PerDatabase<Queue>,
+    /// That of `main` stays, because making it again would be much of a short transaction's cost.
+    /// A client does not keep it, since its limit rises if it becomes the owner.
+    main_connections: OnceLock<Arc<Queue>>,
     /// The descriptors that the connections of a database have in common.
     files: PerDatabase<Option<Permit>>,
 }
@@ -63,6 +66,7 @@ impl Descriptors {
             max_connections,
             all: Arc::new(Queue::new(size)),
             connections: PerDatabase::default(),
+            main_connections: OnceLock::new(),
             files: PerDatabase::default(),
         }
     }
@@ -78,7 +82,12 @@ impl Descriptors {
         patience: Patience,
     ) -> Result<DescriptorPermit> {
         let max = (self.size * 2 / 3 / count).min(self.max_connections);
-        let queue = self.connections.get(database, || Queue::new(max));
+        let queue = match database {
+            MAIN if count == 1 => {
+                self.main_connections.get_or_init(|| Queue::new(max).into()).clone()
+            }
+            _ => self.connections.get(database, || Queue::new(max)),
+        };
         let in_database = queue.admit(1, patience).await.ok_or_else(|| self.too_many(max))?;
         let permit = in_database.while_waiting(self.admit(database, count, 0, patience)).await?;
         Ok(DescriptorPermit { _in_database: Some(in_database), ..permit })
@@ -96,7 +105,8 @@ impl Descriptors {
 
     /// The number of connections of `database` that are admitted or wait.
     pub(crate) fn users(&self, database: &str) -> usize {
-        self.connections.holders(database)
+        let kept = self.main_connections.get().filter(|_| database == MAIN);
+        self.connections.holders(database) + kept.map_or(0, |queue| Arc::strong_count(queue) - 1)
     }
 
     /// Waits for the caller's `own` descriptors, and for those that all users of `database` have in
