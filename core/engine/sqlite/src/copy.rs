@@ -9,7 +9,7 @@ use quorumlite_base::error::{Error, ErrorCode, Result};
 use quorumlite_base::host::disk::{backup_failed, check_free_space};
 use quorumlite_base::host::files;
 use quorumlite_base::params;
-use quorumlite_base::statement::Params;
+use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 use quorumlite_pages::Shape;
 use rusqlite::backup::{Backup, StepResult};
@@ -21,7 +21,8 @@ use crate::main_file::MainFile;
 use crate::policy::{Origin, Scope};
 use crate::settings::sqlite_defaults;
 use crate::sql::{
-    ScriptStatement, Statements, first_keyword, invalid_script, is_one_of, quote, unfinished_script,
+    ScriptStatement, Statements, first_keyword, invalid_script, is_one_of, quote,
+    unfinished_script, with_parameters,
 };
 use crate::unknown_name::UnknownName;
 
@@ -222,7 +223,8 @@ impl Connection {
         while let Some(ScriptStatement { sql, line, .. }) = statements.next_statement()? {
             has_committed |= is_one_of(first_keyword(&sql), &["COMMIT", "END"]);
             let run = |sql: &str| {
-                self.execute_into(sql, &Params::default(), limits, Some(&mut |_| Ok(())))
+                let Statement { sql, params, .. } = with_parameters(sql);
+                self.execute_into(&sql, &params, limits, Some(&mut |_| Ok(())))
             };
             with_sequences(&sql, run)
                 .map_err(|error| error.context(format_args!("line {line}")))?;
