@@ -3,7 +3,7 @@
 //! A task with an owner of its own would wake a worker of the runtime twice: when it starts, and
 //! when it ends.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::panic::AssertUnwindSafe;
 use std::task::Poll;
 
@@ -24,6 +24,9 @@ impl TaskGroup {
     pub fn start() -> TaskGroup {
         let (sender, mut new_tasks) = mpsc::unbounded_channel();
         let mut tasks = FuturesUnordered::new();
+        // `FuturesUnordered` wakes itself whenever it has polled all its futures. With one that is
+        // never woken, a single task costs no second poll.
+        tasks.push(boxed(pending::<()>()));
         spawn(Eager::new(poll_fn(move |cx| {
             let is_closed = loop {
                 match new_tasks.poll_recv(cx) {
@@ -33,7 +36,7 @@ impl TaskGroup {
                 }
             };
             while tasks.poll_next_unpin(cx) == Poll::Ready(Some(())) {}
-            if is_closed && tasks.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+            if is_closed && tasks.len() == 1 { Poll::Ready(()) } else { Poll::Pending }
         })));
         TaskGroup(sender)
     }
