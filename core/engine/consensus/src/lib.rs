@@ -41,6 +41,7 @@ mod storage;
 mod timing;
 pub mod types;
 mod view;
+mod watch;
 
 pub use errors::not_ready;
 pub use failure::stopped_maybe_applied;

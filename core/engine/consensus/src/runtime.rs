@@ -41,7 +41,7 @@ impl AsyncRuntime for Runtime {
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <Inner as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = <Inner as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = <Inner as AsyncRuntime>::Mpsc;
-    type Watch = <Inner as AsyncRuntime>::Watch;
+    type Watch = crate::watch::Watch;
     type Oneshot = <Inner as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <Inner as AsyncRuntime>::Mutex<T>;
 
@@ -103,5 +103,50 @@ impl AsyncRuntime for Runtime {
 
     fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
         self.0.block_on(future)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::async_runtime::watch::{Watch, WatchReceiver, WatchSender};
+
+    use super::*;
+
+    type Suite = openraft::testing::runtime::Suite<Runtime>;
+    type Channel = <Runtime as AsyncRuntime>::Watch;
+
+    #[tokio::test]
+    async fn watch_channels_behave_as_openraft_requires() {
+        Suite::test_watch_init_value().await;
+        Suite::test_watch_overwrite_init_value().await;
+        Suite::test_watch_send_error_no_receiver().await;
+        Suite::test_watch_send_if_modified().await;
+        Suite::test_watch_wait_until_ge().await;
+        Suite::test_watch_wait_until().await;
+        Suite::test_watch_changed_marks_as_seen().await;
+        Suite::test_watch_borrow_and_update_marks_seen().await;
+        Suite::test_watch_changed_returns_immediately_when_unseen().await;
+        Suite::test_watch_changed_reports_final_value_before_close().await;
+        Suite::test_watch_multiple_borrow_then_changed().await;
+        Suite::test_watch_wait_loop_pattern().await;
+        Suite::test_watch_multiple_receivers().await;
+        Suite::test_watch_subscribe().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn no_change_of_a_watch_channel_is_lost_between_threads() {
+        let (questions, mut asked) = Channel::channel(0);
+        let (answers, mut answered) = Channel::channel(0);
+        let echo = tokio::spawn(async move {
+            while asked.changed().await.is_ok() {
+                answers.send(*asked.borrow_and_update()).unwrap();
+            }
+        });
+        for number in 1..=2000 {
+            questions.send(number).unwrap();
+            assert_eq!(answered.wait_until_ge(&number).await, Ok(number));
+        }
+        drop(questions);
+        echo.await.unwrap();
     }
 }
