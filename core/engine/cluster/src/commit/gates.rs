@@ -5,7 +5,7 @@
 //! is over. A decision that only depends on the subject shares the gate for as long.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use quorumlite_base::env::InjectedBug;
 use quorumlite_base::sync::Mutex;
@@ -42,8 +42,11 @@ pub(crate) enum Mode {
 
 pub(crate) type Subjects = BTreeMap<Subject, Mode>;
 
+/// Gates that nobody uses are kept for the next decision, until there are this many in all.
+const KEPT_GATES: usize = 64;
+
 #[derive(Default)]
-pub(crate) struct Gates(Mutex<BTreeMap<Subject, Weak<RwLock<()>>>>);
+pub(crate) struct Gates(Mutex<BTreeMap<Subject, Arc<RwLock<()>>>>);
 
 /// Leaves the gates when it is dropped.
 #[derive(Default)]
@@ -71,15 +74,13 @@ impl Gates {
 
     fn gate(&self, subject: Subject) -> Arc<RwLock<()>> {
         let mut all = self.0.lock();
-        if let Some(gate) = all.get(&subject).and_then(Weak::upgrade) {
-            return gate;
+        if let Some(gate) = all.get(&subject) {
+            return gate.clone();
         }
-        if all.len().is_power_of_two() {
-            all.retain(|_, gate| gate.strong_count() > 0);
+        if all.len() >= KEPT_GATES && all.len().is_power_of_two() {
+            all.retain(|_, gate| Arc::strong_count(gate) > 1);
         }
-        let gate = Arc::default();
-        all.insert(subject, Arc::downgrade(&gate));
-        gate
+        all.entry(subject).or_default().clone()
     }
 }
 
@@ -90,4 +91,23 @@ pub(crate) fn exclusive(subjects: impl IntoIterator<Item = Subject>) -> Subjects
         all.insert(subject, Mode::Exclusive);
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn unused_gates_are_forgotten_and_a_held_one_is_not() {
+        let gates = Gates::default();
+        let _held = gates.enter(exclusive([Subject::Sightings])).await;
+        for client in 0..1000 {
+            gates.enter(exclusive([Subject::Client(client)])).await;
+        }
+        assert!(gates.0.lock().len() <= KEPT_GATES);
+        let again = tokio::task::unconstrained(gates.enter(exclusive([Subject::Sightings])));
+        assert!(again.now_or_never().is_none());
+    }
 }
