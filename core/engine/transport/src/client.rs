@@ -20,7 +20,7 @@ use crate::connection::SendQueue;
 use crate::handshake::{self, Established, dial};
 use crate::outgoing::{lost, run, too_large};
 use crate::resolver::{AfterFailure, Resolver};
-use crate::wire::Frame;
+use crate::wire::{Frame, UNANSWERED_ID};
 use crate::{Lane, Limits, Link, Local, Peer, Tls};
 
 /// Calls other nodes. Connections open on demand and reconnect with exponential backoff. Clones
@@ -155,6 +155,35 @@ impl Client {
             .map_err(CallError::NotSent)
     }
 
+    /// As [`Client::send`], for a request that gets no response. The caller does not learn whether
+    /// it has arrived. `timeout` runs until it is queued.
+    ///
+    /// # Errors
+    /// Always [`CallError::NotSent`].
+    pub async fn notify(
+        &self,
+        address: &str,
+        expect: Option<&str>,
+        lane: Lane,
+        method: u32,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<(), CallError> {
+        if body.len() > lane.max_body() {
+            return Err(CallError::NotSent(too_large(body.len(), lane)));
+        }
+        let deadline = deadline(timeout);
+        let address: Arc<str> = address.into();
+        let connection = self.connection_to(&address, expect, lane, deadline).await;
+        let connection = connection.map_err(CallError::NotSent)?;
+        let frame = Frame::request(UNANSWERED_ID, method, body);
+        match env::timeout_at(deadline, connection.send_queue.push(frame)).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(_)) => Err(CallError::NotSent(lost(&address, "it was closed"))),
+            Err(_) => Err(CallError::NotSent(reads_too_slowly(&address))),
+        }
+    }
+
     async fn queue(
         &self,
         address: &str,
@@ -173,20 +202,7 @@ impl Client {
         let mut attempts = 2;
         loop {
             attempts -= 1;
-            let connection = self.pool.connection(&address, expect, lane, deadline).await?;
-            if let Some(expect) = expect
-                && connection.peer.node_id != expect
-            {
-                // Keep the connection: other callers may want the node that answered.
-                return Err(Error::new(
-                    ErrorCode::PeerUnreachable,
-                    format!(
-                        "node {:?} answers at {address}, not {expect:?}; the address of {expect:?} \
-                         has changed, or two nodes advertise the same one",
-                        connection.peer.node_id
-                    ),
-                ));
-            }
+            let connection = self.connection_to(&address, expect, lane, deadline).await?;
             let error = match connection.calls.register() {
                 Ok((id, answer)) => {
                     // Dropping this unregisters the call if queueing fails or is cancelled.
@@ -201,15 +217,7 @@ impl Client {
                     match env::timeout_at(deadline, connection.send_queue.push(frame)).await {
                         Ok(Ok(())) => return Ok(pending),
                         Ok(Err(_)) => lost(&address, "it was closed"),
-                        Err(_) => {
-                            return Err(Error::new(
-                                ErrorCode::PeerUnreachable,
-                                format!(
-                                    "{address} is reading requests too slowly; \
-                                     nothing was sent in time"
-                                ),
-                            ));
-                        }
+                        Err(_) => return Err(reads_too_slowly(&address)),
                     }
                 }
                 Err(error) => error,
@@ -218,6 +226,31 @@ impl Client {
                 return Err(error);
             }
         }
+    }
+
+    /// The pool's connection to `address`, if the node `expect` is at its other end.
+    async fn connection_to(
+        &self,
+        address: &Arc<str>,
+        expect: Option<&str>,
+        lane: Lane,
+        deadline: Instant,
+    ) -> Result<Arc<Connection>, Error> {
+        let connection = self.pool.connection(address, expect, lane, deadline).await?;
+        if let Some(expect) = expect
+            && connection.peer.node_id != expect
+        {
+            // Keep the connection: other callers may want the node that answered.
+            return Err(Error::new(
+                ErrorCode::PeerUnreachable,
+                format!(
+                    "node {:?} answers at {address}, not {expect:?}; the address of {expect:?} has \
+                     changed, or two nodes advertise the same one",
+                    connection.peer.node_id
+                ),
+            ));
+        }
+        Ok(connection)
     }
 
     /// Opens a dial-out replica's connection, outside the pool.
@@ -518,5 +551,12 @@ fn connect_timeout(address: &str) -> Error {
     Error::new(
         ErrorCode::PeerUnreachable,
         format!("{address} cannot be reached in time; check that its node is running"),
+    )
+}
+
+fn reads_too_slowly(address: &str) -> Error {
+    Error::new(
+        ErrorCode::PeerUnreachable,
+        format!("{address} is reading requests too slowly; nothing was sent in time"),
     )
 }

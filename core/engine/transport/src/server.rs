@@ -24,7 +24,7 @@ use crate::connection::{Reader, SendQueue, share, write_loop};
 use crate::handshake::{Established, Rejected, accept, open};
 use crate::listener::Acceptor;
 use crate::unauthenticated::{Permit, Unauthenticated};
-use crate::wire::{Frame, FrameKind};
+use crate::wire::{Frame, FrameKind, UNANSWERED_ID};
 use crate::{Handler, Limits, Local, Peer, Tls};
 
 /// Listens at one address. Dropping it closes everything at once; [`Server::shutdown`] lets
@@ -323,17 +323,17 @@ struct Requests {
 
 impl Requests {
     async fn read(&self, reader: &mut Reader) -> Ended {
-        let stop = &self.shared.stop;
+        let mut stopped = std::pin::pin!(self.shared.stop.cancelled());
         let silence = self.shared.limits.on(self.peer.lane).silence;
         loop {
             let frame = tokio::select! {
-                () = stop.cancelled() => return self.finish(reader).await,
+                () = &mut stopped => return self.finish(reader).await,
                 frame = reader.next_frame(silence) => frame,
             };
             match frame {
                 Ok(Some(frame)) if frame.kind() == FrameKind::Request => {
                     let slot = tokio::select! {
-                        () = stop.cancelled() => {
+                        () = &mut stopped => {
                             self.refuse(frame.id).await;
                             return self.finish(reader).await;
                         }
@@ -401,8 +401,10 @@ impl Requests {
                 Ok(body) if body.len() > max_body => Err(response_too_large(body.len(), max_body)),
                 result => result,
             };
-            // The push only fails if the connection is closed.
-            let _ = send_queue.push(Frame::response(id, result)).await;
+            if id != UNANSWERED_ID {
+                // The push only fails if the connection is closed.
+                let _ = send_queue.push(Frame::response(id, result)).await;
+            }
             drop(slot);
         };
         match first {

@@ -22,6 +22,9 @@ pub(super) const MAGIC: u32 = 0x514C_5450;
 pub(super) const MAX_HELLO: usize = 64 * 1024;
 /// Space reserved for all fields of a frame except its body.
 pub(super) const MAX_HEAD: usize = 128 * 1024;
+/// The ID of a request that needs no response. Quorumlite 0.4 sends one all the same, which matches
+/// no call.
+pub(super) const UNANSWERED_ID: u64 = u64::MAX;
 
 #[allow(unreachable_pub)]
 mod generated {

@@ -154,6 +154,17 @@ impl PeerNetwork {
             .map_err(rpc_error)
     }
 
+    /// Sends an append that gets no answer.
+    async fn notify(&self, body: bytes::Bytes, timeout: Duration) -> RpcResult<()> {
+        let address = self.address();
+        let method = Method::Append as u32;
+        self.client
+            .notify(&address, Some(self.target.as_str()), self.lane, method, body, timeout)
+            .await
+            .inspect_err(|_| self.addresses.forget(&self.target, &address))
+            .map_err(rpc_error)
+    }
+
     async fn call<M: prost::Message + Default>(
         &self,
         method: Method,
@@ -296,9 +307,10 @@ where
     }
 
     async fn send(&mut self, outgoing: Outgoing) -> RpcResult<()> {
-        let (rpc, echo) = match outgoing {
-            Outgoing::Current(rpc) => (rpc, self.network.echo.to_proto()),
-            Outgoing::Behind(rpc) => (rpc, proto::TimestampEcho::default()),
+        let (is_notice, rpc, echo) = match outgoing {
+            Outgoing::Current(rpc) => (false, rpc, self.network.echo.to_proto()),
+            Outgoing::Notice(rpc) => (true, rpc, self.network.echo.to_proto()),
+            Outgoing::Behind(rpc) => (rpc.entries.is_empty(), rpc, proto::TimestampEcho::default()),
             Outgoing::Nothing => return Ok(()),
         };
         let first = rpc.entries.first().map_or(0, |e| e.log_id.index);
@@ -346,6 +358,9 @@ where
         let bytes = body.len();
         let before: usize = self.in_flight.iter().map(|append| append.bytes).sum();
         let timeout = append_timeout(self.network.timing, self.network.lane, before + bytes);
+        if is_notice {
+            return self.network.notify(body, timeout).await;
+        }
         let call = self.network.post(self.network.lane, Method::Append, body, timeout);
         let mut answer: BoxFuture<'static, _> = Box::pin(call.await?.wait());
         let is_commands =

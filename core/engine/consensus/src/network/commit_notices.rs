@@ -6,6 +6,9 @@
 //! leader for a write, a read or a lease. Otherwise it gets it after [`DELAY`], and then applies the
 //! entries of that time together.
 //!
+//! A message with only a commit index gets no answer, from which Raft would learn nothing. If it is
+//! lost, the next append or heartbeat repeats the index.
+//!
 //! Safety does not depend on this. A later commit index is the same to Raft as a slower network.
 
 use std::collections::BTreeMap;
@@ -68,6 +71,8 @@ struct Held {
 pub(crate) enum Outgoing {
     /// It has the newest commit index.
     Current(Append),
+    /// It has nothing but the newest commit index, and so needs no answer.
+    Notice(Append),
     /// Its commit index may be out of date, so it does not show the follower that its data is fresh.
     Behind(Append),
     /// The append had only a commit index. Raft needs no answer to that.
@@ -85,7 +90,11 @@ impl CommitNotices {
         let due = self.held.take().map_or(now + DELAY, |held| held.due);
         let may_wait = now < due && !is_recent(*self.last_request.borrow());
         let Some(sent) = self.sent.filter(|sent| may_wait && *sent < append.leader_commit) else {
-            self.sent = Some(append.leader_commit);
+            let earlier = self.sent.replace(append.leader_commit);
+            let has_new_commit = earlier.is_some_and(|earlier| earlier < append.leader_commit);
+            if has_new_commit && append.entries.is_empty() {
+                return Outgoing::Notice(append);
+            }
             return Outgoing::Current(append);
         };
         let notice = Append {
@@ -169,5 +178,15 @@ mod tests {
         members.record_request("follower");
         notices.due().await;
         assert!(notices.release().is_some());
+    }
+
+    #[test]
+    fn only_an_append_with_nothing_but_a_new_commit_index_goes_unanswered() {
+        let (_waiting, last_request) = watch::channel(Some(env::now() + Duration::from_secs(3600)));
+        let mut notices = CommitNotices::new(last_request);
+        assert!(matches!(notices.filter(append(1, 1, 1)), Outgoing::Current(_)), "a probe");
+        assert!(matches!(notices.filter(append(1, 1, 1)), Outgoing::Current(_)));
+        assert!(matches!(notices.filter(append(1, 3, 2)), Outgoing::Current(_)));
+        assert!(matches!(notices.filter(append(3, 3, 3)), Outgoing::Notice(_)));
     }
 }

@@ -183,3 +183,20 @@ async fn the_node_that_answers_must_be_the_expected_one() {
     assert!(error.message().contains("\"n1\"") && error.message().contains("\"n2\""));
     assert_eq!(*probe.arrived.borrow(), 0);
 }
+
+#[tokio::test]
+async fn a_notification_reaches_the_handler_in_order_and_gets_no_response() {
+    let probe = probe();
+    let server = serve(None, node("n1"), &probe).await;
+    let address = server.local_addr().to_string();
+    let local = node("client");
+    let client = Client::new(None, local.clone());
+    let size = 1 << 20;
+    let notify =
+        client.notify(&address, Some("n1"), Lane::Data, SIZED, numbered(size), TEST_TIMEOUT);
+    soon("notify", notify).await.unwrap();
+    // Its response would come before this one.
+    assert_serves(&client, server.local_addr()).await;
+    assert_eq!(*probe.order.lock(), [size, 4711]);
+    assert!(local.traffic.received() < size);
+}

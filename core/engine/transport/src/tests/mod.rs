@@ -21,6 +21,7 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::{
     Build, CallError, Client, ClusterId, Handler, Lane, Limits, Local, Peer, Security, Server, Tls,
+    Traffic,
 };
 
 /// Long enough for a loaded machine; a test that gets here has failed.
@@ -38,10 +39,16 @@ struct Node {
     cluster: Mutex<Option<ClusterId>>,
     /// The feature version of its cluster.
     feature_version: AtomicU32,
+    traffic: Arc<Traffic>,
 }
 
 fn node(id: &'static str) -> Arc<Node> {
-    Arc::new(Node { id, cluster: Mutex::new(None), feature_version: AtomicU32::new(0) })
+    Arc::new(Node {
+        id,
+        cluster: Mutex::new(None),
+        feature_version: AtomicU32::new(0),
+        traffic: Arc::default(),
+    })
 }
 
 fn member(id: &'static str, cluster: u8) -> Arc<Node> {
@@ -57,6 +64,10 @@ impl Local for Node {
 
     fn cluster_id(&self) -> Option<ClusterId> {
         *self.cluster.lock()
+    }
+
+    fn traffic(&self) -> Arc<Traffic> {
+        self.traffic.clone()
     }
 
     fn build(&self) -> Build {
