@@ -26,7 +26,7 @@ pub(super) struct Group {
     pub(super) receipts: Bytes,
     pub(super) skips_read_leases: bool,
     pub(super) may_use_read_lease: bool,
-    ends_lease: Option<LeaseId>,
+    pub(super) ends_lease: Option<LeaseId>,
     /// See `CommitRequest.creates_after`.
     creates_after: Option<u64>,
     /// See `CommitRequest.inherited_term`.

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -30,6 +30,9 @@ const RENEW_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A report does not wait for the answer to the previous one, because a write waits for it.
 const MAX_REPORTS_IN_FLIGHT: usize = 16;
+/// This node's own commits are reported at most this often, because they do not wait for its
+/// report. Only a caller that has seen them and has itself nothing for the log does.
+const OWN_REPORT_INTERVAL: Duration = Duration::from_millis(4);
 
 /// Holds this node's read lease and, on the leader, answers the requests of all holders.
 pub(crate) struct ReadLeaseKeeper {
@@ -164,24 +167,46 @@ impl ReadLeaseKeeper {
         self.consensus.reads.follower_ack().is_some_and(|stored| stored.term == term)
     }
 
-    /// Tells the leader about each commit that this node applies.
+    /// Tells the leader about the commits that this node applies.
     async fn keep_reporting(&self) {
         let mut applied = self.consensus.apply.applied();
         let mut in_flight = FuturesUnordered::new();
+        let mut pause_end = None;
         loop {
+            let has_room = in_flight.len() < MAX_REPORTS_IN_FLIGHT;
             tokio::select! {
                 biased;
                 Some(_) = in_flight.next() => {}
-                changed = applied.changed(), if in_flight.len() < MAX_REPORTS_IN_FLIGHT => {
-                    if changed.is_err() {
+                is_due = self.await_report(&mut applied, &mut pause_end), if has_room => {
+                    if !is_due {
                         return;
                     }
-                    if !self.consensus.leadership.is_leader() {
-                        in_flight.push(self.send(ReadLeaseAction::Report));
-                    }
+                    pause_end = Some(env::now() + OWN_REPORT_INTERVAL);
+                    in_flight.push(self.send(ReadLeaseAction::Report));
                 }
             }
         }
+    }
+
+    /// Waits until there is something to report. Returns false if the node has stopped. Cancel safe.
+    async fn await_report(
+        &self,
+        applied: &mut watch::Receiver<u64>,
+        pause_end: &mut Option<Instant>,
+    ) -> bool {
+        let Consensus { leadership, pages, .. } = &*self.consensus;
+        if let Some(end) = *pause_end {
+            _ = env::timeout_at(end, pages.awaited_elsewhere.notified()).await;
+            *pause_end = None;
+        }
+        // No write waits for the leader's report, so its commits need not wake this task.
+        let mut role = leadership.watch_leader();
+        while leadership.is_leader() {
+            if !role.state_changed().await {
+                return false;
+            }
+        }
+        applied.changed().await.is_ok()
     }
 
     /// Makes one attempt, because the next renewal repeats everything. `None` without a leader.

@@ -14,7 +14,7 @@ use quorumlite_pages::proto::Change;
 use quorumlite_pages::store::{self, LogIndexes, Store};
 use quorumlite_system::proto::Commits;
 use quorumlite_system::{Catalog, Entry, EntryKind, Writer};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 use super::commit_index::CommitIndex;
 use crate::codec;
@@ -29,6 +29,9 @@ pub(crate) type Listener = Box<dyn Fn(u64, &[Change]) -> bool + Send>;
 pub struct PageApplier {
     pub(crate) store: Arc<Store>,
     pub index: Arc<CommitIndex>,
+    /// Notified after this node has applied an entry for which another node may be waiting: any but
+    /// those of its own [`CommitWatch`]es.
+    pub awaited_elsewhere: Arc<Notify>,
     /// By the ID of the commits.
     waiting: Arc<Mutex<HashMap<u64, oneshot::Sender<u64>>>>,
     /// By database.
@@ -66,6 +69,7 @@ impl PageApplier {
         Ok(PageApplier {
             store,
             index,
+            awaited_elsewhere: Arc::default(),
             waiting: Arc::default(),
             listeners: Arc::default(),
             signals: Arc::default(),

@@ -179,6 +179,7 @@ impl ApplyLoop {
         }
         let changed = self.pages.apply(&decoded);
         let watches = self.pages.take_watches(&decoded);
+        let is_awaited_elsewhere = watches.len() < decoded.len();
         simulation::delay(Stage::Publish);
         let mut results = Vec::with_capacity(decoded.len());
         let applied = (decoded.into_iter())
@@ -196,6 +197,9 @@ impl ApplyLoop {
                 _ = watch.send(index);
             }
             self.applied.send_replace(self.writer.applied().index());
+            if is_awaited_elsewhere {
+                self.pages.awaited_elsewhere.notify_one();
+            }
             answer(entries, results);
         });
         self.limit_wals(&changed);
