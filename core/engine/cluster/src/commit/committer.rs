@@ -22,6 +22,7 @@
 //! a transaction that has changed no page.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -234,6 +235,10 @@ impl Committer {
         let committer = self.clone();
         self.tasks.spawn(async move {
             let result = committer.commit(&group).await;
+            if group.ends_lease.is_some() {
+                // The next holder of the write lock may have to confirm what it has seen.
+                committer.replica.consensus.pages.awaited_elsewhere.notify_one();
+            }
             committer.report(&group, &result);
         });
     }
@@ -354,7 +359,8 @@ impl Committer {
         if self.replica.consensus.leadership.is_leader() && !*has_unknown_attempt {
             let me = self.replica.node_id();
             let skips_read_leases = group.skips_read_leases;
-            let decided = self.decider.handle(CommitRequest { skips_read_leases, ..request() });
+            let decided =
+                pin!(self.decider.answer(CommitRequest { skips_read_leases, ..request() }));
             match router.unless_replaced(me, "", deadline, decided).await {
                 Some(Ok(Ok(response))) => return Ok(response),
                 Some(Ok(Err(error))) if error.effect() == Effect::None => {
@@ -366,9 +372,10 @@ impl Committer {
             }
         }
         let remote = Request::new(Method::CommitPages, codec::encode(&request()));
-        let local = || self.decider.handle(request());
+        // Boxed, so that neither way makes the other's future large.
+        let local = || Box::pin(self.decider.handle(request()));
         let decode = |body| codec::decode(body, "the outcome of a commit");
-        router.on_leader(has_unknown_attempt, deadline, remote, local, decode).await
+        Box::pin(router.on_leader(has_unknown_attempt, deadline, remote, local, decode)).await
     }
 
     /// Waits until this node has applied the log up to the leader's answer, if the group may be in

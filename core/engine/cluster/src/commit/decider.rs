@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::iter::once;
+use std::pin::pin;
 use std::sync::Arc;
 
 use quorumlite_base::boxed::{Boxed, boxed};
@@ -80,35 +81,38 @@ impl Decider {
     /// `LEADER_CHANGED`, `SQLITE_FULL`, `BUSY_LIMIT`, `BUSY_FEED_FULL`, `MALFORMED_MESSAGE`, or one
     /// whose effect is unknown.
     pub async fn handle(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
+        let timeout_ms = request.timeout_ms;
+        within(timeout_ms, pin!(self.answer(request))).await
+    }
+
+    /// As [`Decider::handle`], for a caller that enforces the timeout itself.
+    pub(super) async fn answer(self: &Arc<Self>, request: CommitRequest) -> Result<CommitResponse> {
         let consensus = &self.replica.consensus;
-        let CommitRequest { read_lease, skips_read_leases, ends_lease, timeout_ms, .. } = request;
+        let CommitRequest { read_lease, skips_read_leases, ends_lease, .. } = request;
         let is_chunk = request.id == 0;
-        within(timeout_ms, async {
-            consensus.leadership.check_leader()?;
-            let entered = self.gates.enter(first_subjects(&request)).await;
-            let term = self.current_term().await?;
-            let decision = self.detach(self.clone().decide(request, term, entered)).await?;
-            // The lease still exists after a refusal, or if the commits were too large to pass on.
-            if let Some(lease) = ends_lease {
-                self.lease_table.end(term, lease, None);
-            }
-            match decision {
-                Decision::Appended(commit) => {
-                    if skips_read_leases {
-                        // This records how long the commit has taken.
-                        consensus.read_leases.may_acknowledge(commit, read_lease);
-                    } else if !is_chunk && !InjectedBug::IgnoreReadLeases.is_active() {
-                        consensus.read_leases.wait(commit, read_lease).await;
-                    }
-                    Ok(CommitResponse { index: commit.index, refusal: None })
+        consensus.leadership.check_leader()?;
+        let entered = self.gates.enter(first_subjects(&request)).await;
+        let term = self.current_term().await?;
+        let decision = self.detach(self.clone().decide(request, term, entered)).await?;
+        // The lease still exists after a refusal, or if the commits were too large to pass on.
+        if let Some(lease) = ends_lease {
+            self.lease_table.end(term, lease, None);
+        }
+        match decision {
+            Decision::Appended(commit) => {
+                if skips_read_leases {
+                    // This records how long the commit has taken.
+                    consensus.read_leases.may_acknowledge(commit, read_lease);
+                } else if !is_chunk && !InjectedBug::IgnoreReadLeases.is_active() {
+                    consensus.read_leases.wait(commit, read_lease).await;
                 }
-                Decision::Unchanged => {
-                    Ok(CommitResponse { index: self.confirm(term).await?, refusal: None })
-                }
-                Decision::Refused(refusal) => Ok(refused(refusal, self.confirm(term).await?)),
+                Ok(CommitResponse { index: commit.index, refusal: None })
             }
-        })
-        .await
+            Decision::Unchanged => {
+                Ok(CommitResponse { index: boxed(self.confirm(term)).await?, refusal: None })
+            }
+            Decision::Refused(refusal) => Ok(refused(refusal, boxed(self.confirm(term)).await?)),
+        }
     }
 
     /// Checks and appends the commits, while the gates of their databases are `_entered`.
@@ -367,14 +371,18 @@ impl Decider {
     }
 
     /// Runs `work`, whose gates must outlast a caller that gives up.
-    pub(super) async fn detach<T: 'static>(
+    pub(super) fn detach<T: 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
-    ) -> T {
-        let mut detached = Detached { work: None, runtime: &self.replica.runtime };
-        let result = detached.work.insert(boxed(work)).await;
-        detached.work = None;
-        result
+    ) -> impl Future<Output = T> {
+        // Boxed first, so that the caller's future has no room for it.
+        let work = boxed(work);
+        async move {
+            let mut detached = Detached { work: None, runtime: &self.replica.runtime };
+            let result = detached.work.insert(work).await;
+            detached.work = None;
+            result
+        }
     }
 
     /// Waits until this leader has applied all entries of earlier terms, and returns its own.

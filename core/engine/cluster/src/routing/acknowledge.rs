@@ -50,6 +50,11 @@ impl Acknowledger {
         if index <= self.acknowledged.load(Ordering::Acquire) {
             return Ok(());
         }
+        // Boxed, because every commit's future has room for this one.
+        Box::pin(self.ask_leader(index, deadline)).await
+    }
+
+    async fn ask_leader(&self, index: u64, deadline: Instant) -> Result<()> {
         let read_lease = self.read_lease.id();
         let timeout_ms = remaining_ms(deadline);
         let request = proto::AcknowledgeRequest { index, read_lease, timeout_ms };
