@@ -13,6 +13,28 @@ const MAX_SAFE_INTEGER: f64 = 9_007_199_254_740_991.0;
 /// One parameter.
 pub struct Parameter(Value);
 
+/// A string. A short one is read in one pass, without asking for its length first.
+pub(crate) struct Text(pub(crate) String);
+
+impl FromNapiValue for Text {
+    unsafe fn from_napi_value(env: sys::napi_env, v: sys::napi_value) -> Result<Self> {
+        const ROOM: usize = 512;
+        let mut bytes = [0u8; ROOM];
+        let mut length = 0;
+        // SAFETY: both are those that this function was called with, and `bytes` has that room.
+        check_status!(unsafe {
+            sys::napi_get_value_string_utf8(env, v, bytes.as_mut_ptr().cast(), ROOM, &mut length)
+        })?;
+        // A text that was cut leaves no room for another character and the final NUL.
+        if length + char::MAX_LEN_UTF8 >= ROOM {
+            // SAFETY: see above.
+            return unsafe { String::from_napi_value(env, v) }.map(Text);
+        }
+        let text = str::from_utf8(&bytes[..length]).map_err(|_| unexpected("encoding"))?;
+        Ok(Text(text.to_owned()))
+    }
+}
+
 fn unexpected(what: &str) -> Error {
     Error::new(Status::InvalidArg, format!("unexpected {what}"))
 }
@@ -48,7 +70,7 @@ impl FromNapiValue for Parameter {
                 Value::Integer(n)
             }
             // SAFETY: see above.
-            ValueType::String => Value::Text(unsafe { String::from_napi_value(env, v)? }),
+            ValueType::String => Value::Text(unsafe { Text::from_napi_value(env, v)? }.0),
             ValueType::Object => {
                 // SAFETY: see above. The bytes are copied before JavaScript can run again.
                 if let Ok(bytes) = unsafe { Uint8ArraySlice::from_napi_value(env, v) } {
@@ -66,50 +88,58 @@ impl FromNapiValue for Parameter {
     }
 }
 
-/// The parameters of one statement: an array, or the only one by itself, which is faster to read.
-pub struct NativeParameters(Vec<Parameter>);
-
-impl FromNapiValue for NativeParameters {
-    unsafe fn from_napi_value(env: sys::napi_env, v: sys::napi_value) -> Result<Self> {
-        let mut is_array = false;
-        // SAFETY: both are those that this function was called with; the conversions check.
-        unsafe {
-            check_status!(sys::napi_is_array(env, v, &mut is_array))?;
-            Ok(NativeParameters(if is_array {
-                Vec::from_napi_value(env, v)?
-            } else {
-                vec![Parameter::from_napi_value(env, v)?]
-            }))
-        }
+/// Binds `values` to `names`, or else by position.
+pub(crate) fn params(
+    names: Option<Vec<String>>,
+    values: impl ExactSizeIterator<Item = Result<Parameter>>,
+) -> Result<Params> {
+    let mut read = Vec::with_capacity(values.len());
+    for value in values {
+        read.push(value?.0);
     }
+    Ok(match names {
+        None => Params::Positional(read),
+        Some(names) => Params::Named(names.into_iter().zip(read).collect()),
+    })
 }
 
-/// A statement as `ts/arguments.ts` returns it: `[sql, names or null, values]`.
+fn element<T: FromNapiValue>(array: &Array<'_>, i: u32) -> Result<T> {
+    array.get(i)?.ok_or_else(|| unexpected("end of an array"))
+}
+
+/// A `NativeSql` of `ts/native-types.ts`.
 pub struct Sql(pub(crate) Statement);
 
 impl FromNapiValue for Sql {
     unsafe fn from_napi_value(env: sys::napi_env, v: sys::napi_value) -> Result<Self> {
         // SAFETY: both are those that this function was called with; the conversion checks.
         let parts = unsafe { Array::from_napi_value(env, v)? };
-        let missing = || unexpected("shape of a statement");
-        let sql: String = parts.get(0)?.ok_or_else(missing)?;
-        let names: Option<Vec<String>> = parts.get(1)?.ok_or_else(missing)?;
-        let values: Vec<Parameter> = parts.get(2)?.ok_or_else(missing)?;
-        Ok(Sql(statement(sql, names, NativeParameters(values))))
+        let Text(sql) = element(&parts, 0)?;
+        let names = element(&parts, 1)?;
+        let values: Array<'_> = element(&parts, 2)?;
+        let params = params(names, (0..values.len()).map(|i| element(&values, i)))?;
+        Ok(Sql(Statement::new(sql, params)))
     }
 }
 
-pub(crate) fn statement(
-    sql: String,
-    names: Option<Vec<String>>,
-    values: NativeParameters,
-) -> Statement {
-    let values = values.0.into_iter().map(|value| value.0);
-    let params = match names {
-        None => Params::Positional(values.collect()),
-        Some(names) => Params::Named(names.into_iter().zip(values).collect()),
-    };
-    Statement::new(sql, params)
+/// Consecutive rows of `executeMany` that have the same shape: see `ts/native-types.ts`.
+pub struct ParameterRun(Vec<Params>);
+
+impl FromNapiValue for ParameterRun {
+    unsafe fn from_napi_value(env: sys::napi_env, v: sys::napi_value) -> Result<Self> {
+        // SAFETY: both are those that this function was called with; the conversion checks.
+        let parts = unsafe { Array::from_napi_value(env, v)? };
+        let count: u32 = element(&parts, 0)?;
+        let names: Option<Vec<String>> = element(&parts, 1)?;
+        let values: Array<'_> = element(&parts, 2)?;
+        let width = values.len().checked_div(count).ok_or_else(|| unexpected("empty run"))?;
+        let mut rows = Vec::with_capacity(count as usize);
+        for row in 0..count {
+            let own = (0..width).map(|column| element(&values, row * width + column));
+            rows.push(params(names.clone(), own)?);
+        }
+        Ok(ParameterRun(rows))
+    }
 }
 
 impl TypeName for Sql {
@@ -128,6 +158,6 @@ pub(crate) fn statements(batch: Vec<Sql>) -> Vec<Statement> {
     batch.into_iter().map(|statement| statement.0).collect()
 }
 
-pub(crate) fn parameter_rows(rows: Vec<Sql>) -> Vec<Params> {
-    rows.into_iter().map(|statement| statement.0.params).collect()
+pub(crate) fn parameter_rows(runs: Vec<ParameterRun>) -> Vec<Params> {
+    runs.into_iter().flat_map(|run| run.0).collect()
 }

@@ -8,13 +8,13 @@ use quorumlite_ffi::SqlHandle;
 use crate::config::{seconds, voter_policy};
 use crate::convert::Sql;
 use crate::events::NativeEvents;
-use crate::generated::{ScriptSummary, SessionOptions, Status, TransactionOptions, WriteOptions};
+use crate::generated::{ScriptSummary, SessionOptions, Status, WriteOptions};
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
 use crate::queue::NativeQueuedWrite;
 use crate::runtime::{Handle, register, runtime, unregister};
 use crate::session::NativeSession;
-use crate::statements::{NativeStatements, or_default};
+use crate::statements::NativeStatements;
 use crate::ts;
 
 /// The options of `open`, described in `ts/types.ts`; `ts/arguments.ts` has checked their types.
@@ -88,7 +88,7 @@ impl NativeNode {
 
     /// Fails if a write would wait for `enclosing`, a transaction of the caller.
     #[napi]
-    pub fn check_write_within(&self, enclosing: &NativeStatements) -> napi::Result<Call> {
+    pub fn check_write_within(&self, enclosing: NativeStatements) -> napi::Result<Call> {
         let enclosing = enclosing.transaction()?;
         Ok(Call::now(|| self.node.check_write_within(enclosing)))
     }
@@ -114,20 +114,6 @@ impl NativeNode {
             cancel,
             async move { Ok(NativeQueuedWrite { write: taken?.await?, bigint }) },
         )
-    }
-
-    /// `options` may be omitted if it has only `read_only`: each of its fields is slow to read.
-    #[napi]
-    pub fn begin(
-        &self,
-        read_only: bool,
-        options: Option<TransactionOptions>,
-    ) -> Call<NativeStatements> {
-        Call::now(|| {
-            let mut options: quorumlite::TransactionOptions = or_default(options)?;
-            options.read_only = read_only;
-            NativeStatements::attempt(self.node.attempts(options).into(), self.bigint)
-        })
     }
 
     #[napi]

@@ -7,12 +7,9 @@ use napi_derive::napi;
 use quorumlite::{Session, StatementInfo};
 use quorumlite_ffi::SqlHandle;
 
-use crate::convert::{NativeParameters, statement};
 use crate::operation::{Call, Cancel};
 use crate::outcome::Lazy;
-use crate::results::executed;
 use crate::statements::NativeStatements;
-use crate::stream::NativeStream;
 use crate::ts;
 use crate::value::Integer;
 
@@ -38,29 +35,6 @@ impl NativeSession {
     #[napi]
     pub fn statements(&self) -> NativeStatements {
         NativeStatements::new(SqlHandle::Session(self.session.clone()), self.bigint)
-    }
-
-    /// Runs a statement whose result may have any size.
-    #[napi]
-    pub fn execute_unlimited(
-        &self,
-        sql: String,
-        names: Option<Vec<String>>,
-        values: NativeParameters,
-        cancel: Cancel<'_>,
-    ) -> Call<ts::NativeUnlimited> {
-        let session = self.session.clone();
-        let bigint = self.bigint;
-        let statement = statement(sql, names, values);
-        Call::abandoned(cancel, async move {
-            let (result, rest) = session.execute_streaming(statement.sql, statement.params).await?;
-            let result = executed(result.into(), bigint);
-            let Some(rest) = rest else { return Ok(result) };
-            Ok(Lazy::object(move |o| {
-                o.set("result", result)?;
-                o.set("rest", NativeStream::new(rest, bigint))
-            }))
-        })
     }
 
     #[napi]

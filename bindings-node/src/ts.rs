@@ -11,6 +11,7 @@ pub(crate) type NativeNode = Lazy;
 pub(crate) type NativeOutboxWrite = Lazy;
 pub(crate) type NativeResult = Lazy;
 pub(crate) type NativeRows = Lazy;
+pub(crate) type NativeSingleCalls = Lazy;
 pub(crate) type NativeUnlimited = Lazy;
 pub(crate) type NativeValues = Lazy;
 pub(crate) type StatementInfo = Lazy;

@@ -204,7 +204,7 @@ test("a stream that opens as its call is aborted is closed", async (t) => {
   const node = await standalone(t);
   const many = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c";
   for (let i = 0; i < TOO_MANY_STREAMS; i++) {
-    const signal = abortOnSuccess(t, native.NativeStatements.prototype, "queryStream");
+    const signal = abortOnSuccess(t, native, "queryStream");
     await assert.rejects(node.queryStream(many, [], { signal }), { name: "AbortError" });
   }
 });

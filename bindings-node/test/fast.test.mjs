@@ -173,6 +173,76 @@ test("results with the same columns share nothing", async (t) => {
   assert.deepEqual(second, [{ b: 1, "": 2, a: 3 }]);
 });
 
+test("a result without columns cannot be changed through another", async (t) => {
+  const node = await standalone(t);
+  const { rows } = await node.execute("CREATE TABLE t(a)");
+  for (const part of [rows, rows.columns, rows.declaredTypes, rows.arrays]) {
+    assert.throws(() => part.push("leaked"), TypeError);
+    assert.equal(part.pop(), undefined);
+  }
+  const next = (await node.execute("INSERT INTO t VALUES (1)")).rows;
+  assert.deepEqual([next, next.columns, next.declaredTypes, next.arrays], [[], [], [], []]);
+});
+
+test("a statement takes any number of parameters", async (t) => {
+  const node = await standalone(t);
+  for (const count of [1, 31, 32, 33, 40, 1000]) {
+    const values = Array.from({ length: count }, (_, i) => (i % 2 ? i : `value ${i}`));
+    const SQL = `SELECT ${values.map(() => "?")}`;
+    assert.deepEqual((await node.query(SQL, values)).arrays, [values]);
+    assert.deepEqual(node.querySync(SQL, values).arrays, [values]);
+    const named = Object.fromEntries(values.map((value, i) => [`p${i}`, value]));
+    const byName = `SELECT ${Object.keys(named).map((name) => `:${name}`)}`;
+    assert.deepEqual((await node.execute(byName, named)).rows.arrays, [values]);
+  }
+  await assert.rejects(node.query("SELECT ?", Array(500_000).fill(1)), { kind: "Sql" });
+});
+
+test("no text is cut where a short one ends", async (t) => {
+  const node = await standalone(t);
+  for (let length = 495; length < 520; length++) {
+    for (const last of ["a", "é", "€", "😀", "\0"]) {
+      const text = "x".repeat(length) + last;
+      assert.equal(await node.queryValue("SELECT ?", [text]), text);
+    }
+  }
+});
+
+test("the rows of executeMany may differ in their shape", async (t) => {
+  const node = await standalone(t);
+  await node.execute("CREATE TABLE t(a, b)");
+  const SQL = "INSERT INTO t VALUES (:a, :b)";
+  const rows = [[1, 2], [3, 4], { a: 5, b: 6 }, { a: 7, b: 8 }, { b: 10, a: 9 }, [11, 12]];
+  assert.equal((await node.executeMany(SQL, rows)).rowsAffected, 6);
+  const stored = (await node.query("SELECT a, b FROM t ORDER BY rowid")).arrays.flat();
+  assert.deepEqual(stored, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]);
+  await assert.rejects(node.executeMany(SQL, [[1, 2], [3], [4, 5, 6]]), { kind: "Sql" });
+  await assert.rejects(node.executeMany(SQL, [[1, 2], { a: 1, b: undefined }]), {
+    message: /^statement 2, parameter 'b'/,
+  });
+  const empty = await node.executeMany("INSERT INTO t DEFAULT VALUES", [[], null, []]);
+  assert.equal(empty.rowsAffected, 3);
+  assert.equal(await node.queryValue("SELECT count(*) FROM t"), 9);
+});
+
+test("a stream returns every row of a batch that is converted in chunks", async (t) => {
+  const node = await standalone(t);
+  const wide = Array.from({ length: 50 }, (_, column) => `i + ${column} AS c${column}`);
+  const rows = await Array.fromAsync(
+    await node.queryStream(`${numbers(1200)} SELECT ${wide} FROM n`),
+  );
+  assert.equal(rows.length, 1200);
+  assert.ok(rows.every((row, at) => row.c0 === at + 1 && row.c49 === at + 50));
+});
+
+test("queryOne and queryValue stop at the first row", async (t) => {
+  const node = await standalone(t);
+  const ENDLESS = `${numbers(-1)} SELECT i FROM n`;
+  const read = async (from) => [await from.queryOne(ENDLESS), await from.queryValue(ENDLESS)];
+  assert.deepEqual(await read(node), [{ i: 1 }, 1]);
+  assert.deepEqual(await node.transaction(read, { readOnly: true }), [{ i: 1 }, 1]);
+});
+
 test("queryOne and queryValue take the first row of a result of any size", async (t) => {
   const node = await standalone(t);
   for (const count of [0, 1, 20_000]) {

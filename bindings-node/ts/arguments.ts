@@ -7,7 +7,13 @@ import { types } from "node:util";
 import { fileURLToPath } from "node:url";
 import { datesOption, storedDate } from "./dates.js";
 import { OPTIONS } from "./generated/options.js";
-import type { NativeParameters, NativeSql, OpenOptions, Parameter } from "./native.js";
+import type {
+  NativeParameters,
+  NativeSql,
+  OpenOptions,
+  Parameter,
+  ParameterRun,
+} from "./native.js";
 import type { Dates } from "./types.js";
 
 /** The longest accepted duration: a day, as in the core. */
@@ -100,21 +106,48 @@ function value(v: unknown, dates: Dates | undefined, location: string): Paramete
   );
 }
 
-/** A text with its parameters `v`. `place` is empty or names the statement. */
-function bound(given: unknown, v: unknown, dates: Dates | undefined, place = ""): NativeSql {
-  const sql = text(given, place ? `${place}: sql` : "sql");
-  const location = place && `${place}, `;
-  if (v === undefined || v === null) return [sql, undefined, []];
+/** The start of a message about the statement with this number, from 1. A single one has none. */
+function placeOf(number: number | undefined): string {
+  return number === undefined ? "" : `statement ${number}, `;
+}
+
+/** Appends the parameters `v` to `values`, and returns their names unless they bind by position. */
+function bind(
+  v: unknown,
+  values: Parameter[],
+  dates: Dates | undefined,
+  number: number | undefined,
+): string[] | undefined {
+  if (v === undefined || v === null) return undefined;
   if (Array.isArray(v)) {
-    const values: Parameter[] = [];
     for (let i = 0; i < v.length; i++) {
       const each: unknown = v[i];
-      values.push(isUsual(each) ? each : value(each, dates, `${location}parameter ${i + 1}`));
+      values.push(
+        isUsual(each) ? each : value(each, dates, `${placeOf(number)}parameter ${i + 1}`),
+      );
     }
-    return [sql, undefined, values];
+    return undefined;
   }
-  const isPlain =
-    typeof v === "object" &&
+  if (!hasNamedValues(v)) {
+    throw new TypeError(
+      `${placeOf(number)}params must be an array or an object, not ${describe(v)}; put a single ` +
+        "value in an array: [value]",
+    );
+  }
+  const names = Object.keys(v);
+  for (const name of names) {
+    if (!name.isWellFormed()) text(name, `${placeOf(number)}the name of a parameter`);
+    const each = v[name];
+    values.push(isUsual(each) ? each : value(each, dates, `${placeOf(number)}parameter '${name}'`));
+  }
+  return names;
+}
+
+function hasNamedValues(v: unknown): v is Record<string, unknown> {
+  if (typeof v !== "object" || v === null) return false;
+  // Each of the other checks is a call into Node.js.
+  if (Object.getPrototypeOf(v) === Object.prototype) return true;
+  return (
     !ArrayBuffer.isView(v) &&
     !types.isAnyArrayBuffer(v) &&
     !types.isMap(v) &&
@@ -122,20 +155,15 @@ function bound(given: unknown, v: unknown, dates: Dates | undefined, place = "")
     !types.isPromise(v) &&
     !types.isBoxedPrimitive(v) &&
     !types.isDate(v) &&
-    !RealNumber.is(v);
-  if (!isPlain) {
-    throw new TypeError(
-      `${location}params must be an array or an object, not ${describe(v)}; put a single value in ` +
-        "an array: [value]",
-    );
-  }
-  const names: string[] = [];
+    !RealNumber.is(v)
+  );
+}
+
+/** A text with its parameters `v`. `number` is that of a statement in a batch. */
+function bound(given: unknown, v: unknown, dates: Dates | undefined, number?: number): NativeSql {
+  const sql = text(given, number === undefined ? "sql" : `statement ${number}: sql`);
   const values: Parameter[] = [];
-  for (const [name, member] of Object.entries(v as object)) {
-    names.push(text(name, `${location}the name of a parameter`));
-    values.push(isUsual(member) ? member : value(member, dates, `${location}parameter '${name}'`));
-  }
-  return [sql, names, values];
+  return [sql, bind(v, values, dates, number), values];
 }
 
 /** Whether the value has the shape `{ sql, params }` that the `sql` tag returns. */
@@ -163,35 +191,56 @@ export function statements(list: unknown, dates: Dates | undefined): NativeSql[]
     throw new TypeError(`${shape}; it was given ${describe(list)}`);
   }
   return Array.from(list as Iterable<unknown>, (item, i) => {
-    const place = `statement ${i + 1}`;
-    if (typeof item === "string") return bound(item, null, dates, place);
-    if (isWhole(item)) return bound(item.sql, item.params, dates, place);
+    if (typeof item === "string") return bound(item, null, dates, i + 1);
+    if (isWhole(item)) return bound(item.sql, item.params, dates, i + 1);
     if (Array.isArray(item) && (item.length === 1 || item.length === 2)) {
-      return bound(item[0], item[1], dates, place);
+      return bound(item[0], item[1], dates, i + 1);
     }
     throw new TypeError(`${shape}; item ${i + 1} is ${describe(item)}`);
   });
 }
 
-/** The parameters of each run of `executeMany`, as statements without a text. */
-export function parameterRows(rows: unknown, dates: Dates | undefined): NativeSql[] {
+/** The parameters of `executeMany`. Each array would cost the addon several calls, so they share few. */
+export function parameterRuns(rows: unknown, dates: Dates | undefined): ParameterRun[] {
   if (typeof rows !== "object" || rows === null || !(Symbol.iterator in rows)) {
     const shape =
       "executeMany takes an array, or another iterable, with the parameters of each run";
     throw new TypeError(`${shape}; it was given ${describe(rows)}`);
   }
-  return Array.from(rows as Iterable<unknown>, (row, i) =>
-    bound("", row, dates, `statement ${i + 1}`),
-  );
+  const runs: ParameterRun[] = [];
+  let run: ParameterRun = [0, undefined, []];
+  let number = 0;
+  for (const row of rows as Iterable<unknown>) {
+    const [count, usualNames, values] = run;
+    const start = values.length;
+    const names = bind(row, values, dates, ++number);
+    const isAsWide = count > 0 && values.length - start === start / count;
+    if (isAsWide && areSame(names, usualNames)) {
+      run[0]++;
+    } else {
+      run = [1, names, values.splice(start)];
+      runs.push(run);
+    }
+  }
+  return runs;
 }
 
-/** The form of `values` that the native addon reads fastest. */
-export function packed(values: Parameter[]): NativeParameters {
-  return values.length === 1 ? (values[0] as Parameter) : values;
+/** Compares the names of two rows that have as many values. */
+function areSame(names: string[] | undefined, others: string[] | undefined): boolean {
+  if (names === undefined || others === undefined) return names === others;
+  return names.every((name, i) => name === others[i]);
+}
+
+/** The addon reads arguments fastest, but takes only so many: see `src/variadic.rs`. */
+const MAX_SPREAD = 32;
+
+/** The last arguments of a `NativeSingleCall`. */
+export function spread(values: Parameter[]): NativeParameters {
+  return values.length <= MAX_SPREAD ? values : [values];
 }
 
 /** For statements that start later: the caller may reuse its buffers once the call has returned. */
-export function copyBytes(statements: readonly NativeSql[]): void {
+export function copyBytes(statements: readonly (NativeSql | ParameterRun)[]): void {
   for (const [, , values] of statements) {
     values.forEach((each, i) => {
       // A detached array is empty, and cannot be copied.
@@ -316,14 +365,14 @@ export function options<K extends string>(
     throw new TypeError(`the options of ${call} must be an object, not ${found}: pass ${keys}`);
   }
   const copy: { [name in K]?: unknown } = {};
-  for (const [name, option] of Object.entries(v)) {
+  for (const name of Object.keys(v)) {
     if (!(allowed as readonly string[]).includes(name)) {
       const advice = (allowed as readonly string[]).includes(`${name}Ms`)
         ? `say ${name}Ms, in milliseconds`
         : `it has ${allowed.join(", ")}`;
       throw new TypeError(`${call} has no option '${name}'; ${advice}`);
     }
-    copy[name as K] = option as unknown;
+    copy[name as K] = (v as Record<string, unknown>)[name];
   }
   return copy;
 }
@@ -425,9 +474,29 @@ export const writeOptions = optionsOf("WriteOptions", ["signal"]);
 export const streamOptions = optionsOf("ReadOptions", ["signal"]);
 export const queryOptions = optionsOf("ReadOptions", ["signal"], "idleTimeoutMs");
 export const querySyncOptions = optionsOf("ReadOptions", [], "idleTimeoutMs");
-export const transactionOptions = optionsOf("TransactionOptions", ["signal"]);
 export const sessionOptions = optionsOf("SessionOptions", ["busyTimeoutMs"]);
 export const backupOptions = optionsOf("BackupOptions", ["progress", "signal"]);
+
+const anyTransactionOptions = optionsOf("TransactionOptions", ["signal"]);
+
+/** `native` is undefined if it would have only `readOnly`, because it is slow to check and to read. */
+export function transactionOptions(v: unknown) {
+  if (v === undefined) return { readOnly: false, native: undefined, signal: undefined };
+  if (hasOnlyReadOnly(v)) return { readOnly: v.readOnly, native: undefined, signal: undefined };
+  const { given, native, signal } = anyTransactionOptions(v, "transaction");
+  const hasOthers = Object.keys(native).some((name) => name !== "readOnly");
+  return { readOnly: given.readOnly === true, native: hasOthers ? native : undefined, signal };
+}
+
+function hasOnlyReadOnly(v: unknown): v is { readOnly: boolean } {
+  if (typeof v !== "object" || v === null || Array.isArray(v)) return false;
+  const names = Object.keys(v);
+  return (
+    names.length === 1 &&
+    names[0] === "readOnly" &&
+    typeof (v as { readOnly: unknown }).readOnly === "boolean"
+  );
+}
 
 /** A data directory. */
 export function directory(dir: unknown): string {

@@ -14,12 +14,12 @@ import {
   type Migrations,
   migrate,
 } from "./migration.js";
-import { type NativeNode, native } from "./native.js";
+import { type NativeNode, type NativeStatements, native } from "./native.js";
 import type { Node } from "./node.js";
 import { type Outbox, outboxOf } from "./outbox.js";
 import { call, unwrap } from "./outcome.js";
 import { type QueuedWrite, toQueuedWrite } from "./queue.js";
-import { firstRow, firstValue, toResult, toRows } from "./rows.js";
+import { toResult } from "./rows.js";
 import { type Session, toSession } from "./session.js";
 import { Statements } from "./statements.js";
 import { type RowStream, toStream } from "./stream.js";
@@ -63,6 +63,7 @@ function queryOptions(options: unknown) {
 export class Database extends DatabaseVerbs {
   readonly #context: Context;
   readonly #native: NativeNode;
+  readonly #on: NativeStatements;
   readonly #sql: Statements;
   /** Garbage collection of the handle from `open` would close the node. */
   readonly #node: Node | undefined;
@@ -76,7 +77,8 @@ export class Database extends DatabaseVerbs {
     super(token, context);
     this.#context = context;
     this.#native = context.native;
-    this.#sql = new Statements(context.native.statements(), context, {
+    this.#on = context.native.statements();
+    this.#sql = new Statements(this.#on, context, {
       admit: () => checkWrite(context.native),
     });
     this.#node = node;
@@ -224,12 +226,11 @@ export class Database extends DatabaseVerbs {
     params?: Bindable<P> | null,
     options?: QueryOptions,
   ): Promise<Rows<R>> {
-    return this.#sql.query(sql, params, queryOptions(options), toRows<R>);
+    return this.#sql.query<R>(sql, params, queryOptions(options));
   }
 
   /**
-   * Runs a query and returns its first row, or null if there is none. The query runs to its end, so
-   * give it a LIMIT if many rows can match.
+   * Runs a query and returns its first row, or null if there is none. The query stops at that row.
    *
    * @throws {@link QuorumliteError} As for `query`.
    * @example
@@ -242,7 +243,7 @@ export class Database extends DatabaseVerbs {
     params?: Bindable<P> | null,
     options?: QueryOptions,
   ): Promise<R | null> {
-    return this.#sql.query(sql, params, queryOptions(options), firstRow<R>);
+    return this.#sql.queryOne<R>(sql, params, queryOptions(options));
   }
 
   /**
@@ -259,7 +260,7 @@ export class Database extends DatabaseVerbs {
     params?: Bindable<P> | null,
     options?: QueryOptions,
   ): Promise<V | null> {
-    return this.#sql.query(sql, params, queryOptions(options), firstValue<V>);
+    return this.#sql.queryValue<V>(sql, params, queryOptions(options));
   }
 
   /**
@@ -354,12 +355,11 @@ export class Database extends DatabaseVerbs {
     if (typeof work !== "function") {
       throw new TypeError(`transaction takes a function, not ${check.describe(work)}`);
     }
-    const o = check.transactionOptions(options, "transaction");
-    const readOnly = o.given.readOnly === true;
-    if (!readOnly) checkWrite(this.#native);
-    const hasOthers = Object.keys(o.native).some((name) => name !== "readOnly");
-    const first = unwrap(this.#native.begin(readOnly, hasOthers ? o.native : undefined));
-    return runTransaction(first, readOnly, work, this.#context, o.signal);
+    const o = check.transactionOptions(options);
+    if (!o.readOnly) checkWrite(this.#native);
+    const first = unwrap(native.begin(this.#on, o.readOnly, o.native));
+    // Returning the promise itself would take two more turns of the microtask queue.
+    return await runTransaction(first, o.readOnly, work, this.#context, o.signal);
   }
 
   /**

@@ -116,7 +116,7 @@ async function runMigrator(
         continue;
       }
       const { version, transaction } = step;
-      const own = { ...context, database: transaction.database };
+      const own = { ...context, database: native.databaseOf(transaction) };
       try {
         await runCallback(transaction, functions.get(version) as Run, own, signal);
       } catch (error) {

@@ -3,9 +3,9 @@
 import type { Change, Commit } from "./changes.js";
 import type { Failure } from "./errors.js";
 import type {
+  Cancellation,
   NativeChunks,
   NativeCounters,
-  NativeStatements,
   NativeStream,
 } from "./generated/native.js";
 import type { MigrationReport } from "./migration.js";
@@ -27,11 +27,37 @@ export type Pending<T> = Outcome<T> | Promise<Outcome<T>>;
 
 export type Parameter = null | boolean | number | bigint | string | Uint8Array | Float64Array;
 
-/** An only parameter may come without an array. */
-export type NativeParameters = Parameter | Parameter[];
+/** What the SQL of a database, a transaction or a session runs on. Only the addon can look inside. */
+export type NativeStatements = { readonly __opaque: "NativeStatements" };
+
+/** Runs a single statement. Only a database takes `options`. */
+export type NativeSingleCall<Result> = (
+  on: NativeStatements,
+  options: object | undefined,
+  cancel: Cancellation | undefined,
+  sql: string,
+  names: string[] | undefined,
+  ...values: NativeParameters
+) => Result;
+
+/** Each value as an argument of its own, or all of them in one. */
+export type NativeParameters = Parameter[] | [Parameter[]];
+
+export interface NativeSingleCalls {
+  query: NativeSingleCall<Pending<NativeRows>>;
+  /** It may stop at the first row. */
+  queryFirst: NativeSingleCall<Pending<NativeRows>>;
+  querySync: NativeSingleCall<Outcome<NativeRows>>;
+  execute: NativeSingleCall<Pending<NativeResult>>;
+  /** Only for a session. */
+  executeUnlimited: NativeSingleCall<Pending<NativeUnlimited>>;
+}
 
 /** A checked statement. `names` is undefined if the values bind by position. */
 export type NativeSql = [sql: string, names: string[] | undefined, values: Parameter[]];
+
+/** `count` rows of `executeMany` with the same names or number of values, one after another. */
+export type ParameterRun = [count: number, names: string[] | undefined, values: Parameter[]];
 
 /** The values of several rows, one row after another. */
 export type NativeValues = Value[];

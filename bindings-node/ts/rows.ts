@@ -50,12 +50,12 @@ function lookUpHeader(text: string): Header {
   return header;
 }
 
-/** Converts one row to an object with a property for each column. */
-export function toObject(columns: readonly string[], values: readonly Value[]): Row {
+/** Converts one row, which begins at `values[start]`, to an object with a property for each column. */
+export function toObject(columns: readonly string[], values: readonly unknown[], start = 0): Row {
   const row: Row = {};
   for (let i = 0; i < columns.length; i++) {
     const column = columns[i] as string;
-    const value = values[i] as Value;
+    const value = values[start + i] as Value;
     if (column === "__proto__") {
       // An assignment would replace the row's prototype.
       Object.defineProperty(row, column, {
@@ -95,6 +95,7 @@ class Collector {
   }
 
   finish<R>(): Rows<R> {
+    if (this.#header === NO_COLUMNS) return NO_ROWS as Rows<R>;
     return described(this.#objects, this.#arrays, this.#header);
   }
 }
@@ -105,6 +106,28 @@ function described<R>(objects: Row[], arrays: Value[][], header: Header): Rows<R
   Object.defineProperty(objects, "declaredTypes", { value: header.declaredTypes.slice() });
   Object.defineProperty(objects, "arrays", { value: arrays });
   return objects as unknown as Rows<R>;
+}
+
+/**
+ * The rows of every statement without columns. Defining their properties costs a third of what
+ * SQLite needs for an insert. Nothing can be added, so no result can affect another.
+ */
+const NO_ROWS = described<unknown>([], [], NO_COLUMNS);
+for (const part of [NO_ROWS, NO_ROWS.columns, NO_ROWS.declaredTypes, NO_ROWS.arrays]) {
+  Object.seal(part);
+}
+
+/** Converts all rows to objects, for a caller that needs nothing else of `Rows`. */
+export function toObjects<R>(from: NativeRows): R[] {
+  const { columns } = headerOf(from[0]);
+  const objects: R[] = [];
+  for (let [values, at] = firstValues(from); at < values.length; at = 0) {
+    for (; at < values.length; at += columns.length) {
+      objects.push(toObject(columns, values, at) as R);
+    }
+    values = from[1]?.take() ?? [];
+  }
+  return objects;
 }
 
 /** Converts all rows to their public form synchronously. */
@@ -140,8 +163,7 @@ function firstValues(from: NativeRows): [readonly unknown[], number] {
 export function firstRow<R>(from: NativeRows): R | null {
   const [values, at] = firstValues(from);
   if (at === values.length) return null;
-  const { columns } = headerOf(from[0]);
-  return toObject(columns, values.slice(at, at + columns.length) as Value[]) as R;
+  return toObject(headerOf(from[0]).columns, values, at) as R;
 }
 
 /** The result of `queryValue`. */
@@ -166,8 +188,7 @@ export function toResult<R>(result: NativeResult): Soon<ExecuteResult<R>> {
 /** The public result of a statement in a transaction or a session. */
 export function toTransactionResult<R>(from: NativeResult): Soon<TransactionResult<R>> {
   if (typeof from !== "object") {
-    const rows = described<R>([], [], NO_COLUMNS);
-    return { rowsAffected: 1, lastInsertRowid: from, outboxId: null, rows };
+    return { rowsAffected: 1, lastInsertRowid: from, outboxId: null, rows: NO_ROWS as Rows<R> };
   }
   return after(rowsAt<R>(from, ROWS_AT), (rows) => {
     const counters = from[0];

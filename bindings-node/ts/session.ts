@@ -130,13 +130,13 @@ export class Session {
     const live = interceptedRows<R>(this.#context, statement);
     if (live)
       return live.then((rows) => ({ rows, rowsAffected: 0, lastInsertRowid: 0, outboxId: null }));
-    const [text, names, values] = statement;
+    const [text] = statement;
     // A later `close` must wait for the last batch.
     return this.#sql.run(text, [statement], () => {
       this.#admit(text);
       const begun = callSoon(
         signal,
-        (cancel) => this.#native.executeUnlimited(text, names, check.packed(values), cancel),
+        this.#sql.startUnlimited(statement),
         (late) => hasRest(late) && late.rest.close(),
       );
       return after(begun, (from) =>

@@ -2,18 +2,25 @@
 
 import * as check from "./arguments.js";
 import type { Context } from "./context.js";
-import type {
-  NativeResult,
-  NativeRows,
-  NativeSql,
-  NativeStatements,
-  NativeStream,
+import {
+  type NativeResult,
+  type NativeRows,
+  type NativeSingleCall,
+  type NativeSql,
+  type NativeStatements,
+  type NativeStream,
+  type NativeUnlimited,
+  type ParameterRun,
+  type Pending,
+  native,
 } from "./native.js";
 import type { InOrder } from "./order.js";
 import { type Soon, type Start, after, callSoon, unwrap } from "./outcome.js";
-import { toRowsSync } from "./rows.js";
+import { firstRow, firstValue, toRows, toRowsSync } from "./rows.js";
 import { type Traced, traced, tracedSync } from "./tracing.js";
-import type { Rows } from "./types.js";
+import type { Rows, Value } from "./types.js";
+
+const single = native.singleCalls();
 
 /** The checked options of a call. Only a database has native ones. */
 export interface Options {
@@ -29,60 +36,81 @@ interface Rules {
   readonly admit?: (sql: Traced) => void;
 }
 
+/** Has the parameters of a call. */
+type Bound = readonly (NativeSql | ParameterRun)[];
+
 /** Converts a native result to its public form. */
 type Convert<From, To> = (from: From) => Soon<To>;
 
 /** These methods may throw at once, so the public ones that call them are `async`. */
 export class Statements {
-  readonly #native: NativeStatements;
+  readonly #on: NativeStatements;
   readonly #context: Context;
   readonly #rules: Rules;
 
-  constructor(native: NativeStatements, context: Context, rules: Rules) {
-    this.#native = native;
+  constructor(on: NativeStatements, context: Context, rules: Rules) {
+    this.#on = on;
     this.#context = context;
     this.#rules = rules;
   }
 
   /** Runs `work` in its turn, and reports it as `sql`. `bound` has the parameters that it uses. */
-  run<T>(sql: Traced, bound: readonly NativeSql[], work: () => Soon<T>): Soon<T> {
+  run<T>(sql: Traced, bound: Bound, work: () => Soon<T>): Soon<T> {
     const { inOrder } = this.#rules;
     if (inOrder === undefined) return traced(this.#context, sql, work);
     return traced(this.#context, sql, () => inOrder(work, () => check.copyBytes(bound)));
   }
 
-  #write<T>(
-    sql: Traced,
-    bound: readonly NativeSql[],
-    options: Options | undefined,
-    start: Start<T>,
-  ): Soon<T> {
+  #write<T>(sql: Traced, bound: Bound, options: Options | undefined, start: Start<T>): Soon<T> {
     return this.run(sql, bound, () => {
       this.#rules.admit?.(sql);
       return callSoon(options?.signal, start);
     });
   }
 
-  query<T>(
+  #starter<T>(
+    call: NativeSingleCall<Pending<T>>,
+    statement: NativeSql,
+    options: Options | undefined,
+  ): Start<T> {
+    return (cancel) => {
+      const values = check.spread(statement[2]);
+      return call(this.#on, options?.native, cancel, statement[0], statement[1], ...values);
+    };
+  }
+
+  #read(
+    call: NativeSingleCall<Pending<NativeRows>>,
     sql: unknown,
     params: unknown,
     options: Options | undefined,
-    convert: Convert<NativeRows, T>,
-  ): Soon<T> {
+  ): Soon<NativeRows> {
     const statement = check.statement(sql, params, this.#context.dates);
-    const [text, names, values] = statement;
-    const start: Start<NativeRows> = (cancel) =>
-      this.#native.query(text, names, check.packed(values), options?.native, cancel);
-    return after(
-      this.run(text, [statement], () => callSoon(options?.signal, start)),
-      convert,
-    );
+    const start = this.#starter(call, statement, options);
+    return this.run(statement[0], [statement], () => callSoon(options?.signal, start));
+  }
+
+  query<R>(sql: unknown, params: unknown, options: Options | undefined): Soon<Rows<R>> {
+    return after(this.#read(single.query, sql, params, options), toRows<R>);
+  }
+
+  queryOne<R>(sql: unknown, params: unknown, options: Options | undefined): Soon<R | null> {
+    return after(this.#read(single.queryFirst, sql, params, options), firstRow<R>);
+  }
+
+  queryValue<V extends Value>(
+    sql: unknown,
+    params: unknown,
+    options: Options | undefined,
+  ): Soon<V | null> {
+    return after(this.#read(single.queryFirst, sql, params, options), firstValue<V>);
   }
 
   querySync<R>(sql: unknown, params: unknown, options: Options | undefined): Rows<R> {
-    const [text, names, values] = check.statement(sql, params, this.#context.dates);
+    const [text, names, given] = check.statement(sql, params, this.#context.dates);
+    const values = check.spread(given);
     const read = () =>
-      unwrap(this.#native.querySync(text, names, check.packed(values), options?.native));
+      unwrap(single.querySync(this.#on, options?.native, undefined, text, names, ...values));
     return toRowsSync(tracedSync(this.#context, text, read));
   }
 
@@ -98,7 +126,7 @@ export class Statements {
       if (mayWrite) this.#rules.admit?.(statement[0]);
       return callSoon(
         options.signal,
-        (cancel) => this.#native.queryStream(statement, options.native, cancel),
+        (cancel) => native.queryStream(this.#on, statement, options.native, cancel),
         (late) => late.close(),
       );
     });
@@ -111,11 +139,13 @@ export class Statements {
     convert: Convert<NativeResult, T>,
   ): Soon<T> {
     const statement = check.statement(sql, params, this.#context.dates);
-    const [text, names, values] = statement;
-    const result = this.#write(text, [statement], options, (cancel) =>
-      this.#native.execute(text, names, check.packed(values), options?.native, cancel),
-    );
-    return after(result, convert);
+    const start = this.#starter(single.execute, statement, options);
+    return after(this.#write(statement[0], [statement], options, start), convert);
+  }
+
+  /** Starts a statement of a session, whose result may have any size. The caller has the turn. */
+  startUnlimited(statement: NativeSql): Start<NativeUnlimited> {
+    return this.#starter(single.executeUnlimited, statement, undefined);
   }
 
   async executeBatch<T>(
@@ -125,7 +155,7 @@ export class Statements {
   ): Promise<T[]> {
     const batch = check.statements(statements, this.#context.dates);
     const results = await this.#write(batch, batch, options, (cancel) =>
-      this.#native.executeBatch(batch, options.native, cancel),
+      native.executeBatch(this.#on, batch, options.native, cancel),
     );
     return Promise.all(results.map((result) => convert(result)));
   }
@@ -137,9 +167,9 @@ export class Statements {
     convert: Convert<NativeResult, T>,
   ): Soon<T> {
     const text = check.text(sql, "sql");
-    const all = check.parameterRows(rows, this.#context.dates);
+    const all = check.parameterRuns(rows, this.#context.dates);
     const result = this.#write(text, all, options, (cancel) =>
-      this.#native.executeMany(text, all, options.native, cancel),
+      native.executeMany(this.#on, text, all, options.native, cancel),
     );
     return after(result, convert);
   }

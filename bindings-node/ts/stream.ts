@@ -3,7 +3,7 @@
 import { ClosableIterator } from "./closable-iterator.js";
 import type { NativeStream } from "./native.js";
 import { call, onAbort } from "./outcome.js";
-import { toRowsSync } from "./rows.js";
+import { toObjects, toRowsSync } from "./rows.js";
 import type { Row, Rows } from "./types.js";
 
 /** The number of rows per fetch. */
@@ -94,7 +94,7 @@ export class RowStream<R = Row> extends ClosableIterator<R> {
         this.close();
       } else {
         this.#next = 0;
-        this.#rows = toRowsSync<R>(rows);
+        this.#rows = toObjects<R>(rows);
       }
     } catch (e) {
       // A closed stream reports no errors.

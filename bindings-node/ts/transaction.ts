@@ -4,10 +4,10 @@ import * as check from "./arguments.js";
 import type { Context } from "./context.js";
 import { within } from "./enclosing.js";
 import { QuorumliteError } from "./errors.js";
-import type { NativeStatements } from "./native.js";
+import { type NativeStatements, native } from "./native.js";
 import { type InOrder, inOrder } from "./order.js";
-import { call, callSoon } from "./outcome.js";
-import { firstRow, firstValue, toRows, toTransactionResult } from "./rows.js";
+import { call, callSoon, isPromise } from "./outcome.js";
+import { toTransactionResult } from "./rows.js";
 import { type Options, Statements } from "./statements.js";
 import { type RowStream, toStream } from "./stream.js";
 import { traced } from "./tracing.js";
@@ -16,7 +16,7 @@ import type { Bindable, Row, Rows, Sql, Statement, TransactionResult, Value } fr
 // Only this module can make a Transaction.
 const MADE_BY_NODE = Symbol("made by transaction");
 let make: (
-  native: NativeStatements,
+  on: NativeStatements,
   inOrder: InOrder,
   context: Context,
   signal: AbortSignal | undefined,
@@ -30,20 +30,20 @@ let make: (
  * failed statement the transaction continues as in SQLite.
  */
 export class Transaction {
-  readonly #native: NativeStatements;
+  readonly #on: NativeStatements;
   readonly #context: Context;
   readonly #inOrder: InOrder;
   readonly #sql: Statements;
   readonly #options: Options;
 
   static {
-    make = (native, inOrder, context, signal) =>
-      new Transaction(MADE_BY_NODE, native, inOrder, context, signal);
+    make = (on, inOrder, context, signal) =>
+      new Transaction(MADE_BY_NODE, on, inOrder, context, signal);
   }
 
   private constructor(
     token: symbol,
-    native: NativeStatements,
+    on: NativeStatements,
     inOrder: InOrder,
     context: Context,
     signal: AbortSignal | undefined,
@@ -53,10 +53,10 @@ export class Transaction {
         "Transaction has no public constructor: use await node.transaction(async (tx) => { ... })",
       );
     }
-    this.#native = native;
+    this.#on = on;
     this.#context = context;
     this.#inOrder = inOrder;
-    this.#sql = new Statements(native, context, { inOrder });
+    this.#sql = new Statements(on, context, { inOrder });
     this.#options = { signal };
   }
 
@@ -73,7 +73,7 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<Rows<R>> {
-    return this.#sql.query(sql, params, this.#options, toRows<R>);
+    return this.#sql.query<R>(sql, params, this.#options);
   }
 
   /**
@@ -85,7 +85,7 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<R | null> {
-    return this.#sql.query(sql, params, this.#options, firstRow<R>);
+    return this.#sql.queryOne<R>(sql, params, this.#options);
   }
 
   /**
@@ -97,7 +97,7 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<V | null> {
-    return this.#sql.query(sql, params, this.#options, firstValue<V>);
+    return this.#sql.queryValue<V>(sql, params, this.#options);
   }
 
   /**
@@ -163,11 +163,11 @@ export class Transaction {
       throw new TypeError(`savepoint takes a function, not ${check.describe(work)}`);
     }
     const number = await this.#inOrder(() =>
-      call(this.#options.signal, (cancel) => this.#native.beginSavepoint(cancel)),
+      call(this.#options.signal, (cancel) => native.beginSavepoint(this.#on, cancel)),
     );
     const end = (keep: boolean, signal: AbortSignal | undefined) =>
       this.#inOrder(() =>
-        call(signal, (cancel) => this.#native.endSavepoint(number, keep, cancel)),
+        call(signal, (cancel) => native.endSavepoint(this.#on, number, keep, cancel)),
       );
     let result: T;
     try {
@@ -188,20 +188,20 @@ export class Transaction {
 
   /** The log index of the commit; null before it. Keep the transaction to read it afterwards. */
   get index(): number | null {
-    return this.#native.index;
+    return native.indexOf(this.#on);
   }
 }
 
 /** Runs `work` in a transaction that the caller ends, and waits for its pending statements. */
 export async function runCallback(
-  native: NativeStatements,
+  on: NativeStatements,
   work: (tx: Transaction) => unknown,
   context: Context,
   signal: AbortSignal | undefined,
 ): Promise<void> {
   const next = inOrder();
   try {
-    await within(native, () => work(make(native, next, context, signal)));
+    await within(on, () => work(make(on, next, context, signal)));
   } finally {
     await next(() => {});
   }
@@ -215,23 +215,24 @@ export async function runTransaction<T>(
   context: Context,
   signal: AbortSignal | undefined,
 ): Promise<T> {
-  for (let native = first; ;) {
+  for (let on = first; ;) {
     const next = inOrder();
     try {
-      const tx = make(native, next, context, signal);
+      const tx = make(on, next, context, signal);
       // No write can wait for a read-only transaction.
-      const result = await (readOnly ? work(tx) : within(native, () => work(tx)));
-      await traced(context, "COMMIT", () =>
-        next(() => callSoon(signal, (cancel) => native.commit(cancel))),
+      const result = await (readOnly ? work(tx) : within(on, () => work(tx)));
+      const committed = traced(context, "COMMIT", () =>
+        next(() => callSoon(signal, (cancel) => native.commit(on, cancel))),
       );
+      if (isPromise(committed)) await committed;
       return result;
     } catch (e) {
       // A no-op after a commit.
-      await next(() => call(undefined, () => native.rollback()));
+      await next(() => call(undefined, () => native.rollback(on)));
       const conflict = e instanceof QuorumliteError && e.kind === "Conflict";
-      const again = conflict ? await call(signal, (cancel) => native.retry(cancel)) : null;
+      const again = conflict ? await call(signal, (cancel) => native.retry(on, cancel)) : null;
       if (again === null) throw e;
-      native = again;
+      on = again;
     }
   }
 }
