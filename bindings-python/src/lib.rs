@@ -34,6 +34,7 @@ mod outbox;
 mod outcome;
 mod process;
 mod queue;
+mod row_types;
 mod rows;
 mod session;
 mod signals;
@@ -67,7 +68,7 @@ mod _quorumlite {
         queue::NativeQueuedWrite,
         rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows},
         session::NativeSession,
-        sql::{execute, execute_batch, execute_many, query, query_stream},
+        sql::{execute, execute_batch, execute_many, query, query_first, query_stream},
         stream::{NativeEvents, NativeStream},
         testing::{NativeCluster, create_cluster},
         tool::run_tool,

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
+use pyo3::PyTypeInfo;
 use pyo3::exceptions::{
     PyAttributeError, PyIndexError, PyKeyError, PyOverflowError, PyTypeError, PyValueError,
 };
@@ -15,6 +16,7 @@ use quorumlite::{ExecuteResult, Value};
 use crate::arrow;
 use crate::convert;
 use crate::process::{CallGuard, Process};
+use crate::row_types::Plan;
 
 /// Above this many columns a name is looked up in a map instead of one by one.
 const FEW_COLUMNS: usize = 16;
@@ -91,20 +93,20 @@ fn position(index: &Bound<'_, PyAny>, len: usize) -> PyResult<Option<usize>> {
     Ok(usize::try_from(i).ok().filter(|i| *i < len))
 }
 
+/// The usual case of [`position`], for which no other type need be ruled out.
+fn plain_position(index: &Bound<'_, PyAny>, len: usize) -> Option<usize> {
+    if index.get_type_ptr() != PyInt::type_object_raw(index.py()) {
+        return None;
+    }
+    // SAFETY: the thread is attached, and `index` is a live `int`. An overflow gives -1, and raises
+    // nothing.
+    let i = unsafe { pyo3::ffi::PyLong_AsLongAndOverflow(index.as_ptr(), &mut 0) };
+    usize::try_from(i).ok().filter(|i| *i < len)
+}
+
 /// Begins a comparison, which may run Python code.
 fn comparing(py: Python<'_>) -> PyResult<CallGuard> {
     CallGuard::begin(Process::current()).map_err(|f| f.into_py(py))
-}
-
-/// Calls a function of `quorumlite._row_types`.
-fn convert_with<'py>(
-    function: &str,
-    rows: &Bound<'py, PyAny>,
-    row_type: &Bound<'py, PyAny>,
-) -> PyResult<Bound<'py, PyAny>> {
-    let py = rows.py();
-    let _call = CallGuard::begin(Process::current()).map_err(|f| f.into_py(py))?;
-    py.import("quorumlite._row_types")?.call_method1(function, (rows, row_type))
 }
 
 /// The rows that a query gave: a sequence of Row.
@@ -231,11 +233,14 @@ impl Rows {
 
     /// The rows as instances of `row_type`.
     #[pyo3(signature = (row_type, /))]
-    fn as_type<'py>(
-        slf: &Bound<'py, Self>,
-        row_type: &Bound<'py, PyAny>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        convert_with("rows_as", slf.as_any(), row_type)
+    fn as_type<'py>(&self, row_type: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyList>> {
+        let py = row_type.py();
+        let plan = Plan::new(row_type, self.columns.tuple(py)?)?;
+        let list = PyList::empty(py);
+        for values in self.rows.values() {
+            list.append(plan.build(|i| Ok(value_to_py(py, &values[i])))?)?;
+        }
+        Ok(list)
     }
 
     /// The position of the first row that equals `value`.
@@ -336,6 +341,20 @@ impl Rows {
     }
 }
 
+/// Becomes the first [`Row`] of a result, or `None`.
+pub(crate) struct FirstRow(pub(crate) quorumlite::Rows);
+
+impl<'py> IntoPyObject<'py> for FirstRow {
+    type Target = PyAny;
+    type Output = Bound<'py, PyAny>;
+    type Error = PyErr;
+
+    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let columns = Arc::new(Columns::new(self.0.columns().clone()));
+        Ok(row(py, &self.0, &columns, 0)?.map_or_else(|| py.None().into_bound(py), Bound::into_any))
+    }
+}
+
 /// An iterator over rows.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct RowsIterator {
@@ -377,11 +396,10 @@ impl Row {
 
     /// The row as an instance of `row_type`.
     #[pyo3(signature = (row_type, /))]
-    fn as_type<'py>(
-        slf: &Bound<'py, Self>,
-        row_type: &Bound<'py, PyAny>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        convert_with("row_as", slf.as_any(), row_type)
+    fn as_type<'py>(&self, row_type: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        let py = row_type.py();
+        let values = self.values.bind(py);
+        Plan::new(row_type, self.columns.tuple(py)?)?.build(|i| values.get_item(i))
     }
 
     /// Returns a column as an attribute, unless a method has its name. pydantic and FastAPI read
@@ -411,6 +429,9 @@ impl Row {
         index: &Bound<'py, PyAny>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let values = self.values.bind(py);
+        if let Some(i) = plain_position(index, self.columns.names.len()) {
+            return values.get_item(i);
+        }
         if index.is_instance_of::<PyString>() {
             let name = index.cast::<PyString>()?.to_string_lossy();
             return match self.columns.position(&name) {

@@ -14,7 +14,7 @@ use crate::answer::{Answer, Call, IfAbandoned};
 use crate::convert::{self, Any};
 use crate::generated;
 use crate::node::NativeNode;
-use crate::rows::{self, Rows};
+use crate::rows::{self, FirstRow, Rows};
 use crate::session::NativeSession;
 use crate::stream::NativeStream;
 use crate::transaction::{NativeTransaction, TransactionResult};
@@ -52,6 +52,24 @@ pub(crate) fn query(
     call.run(
         IfAbandoned::Stop,
         || async move { handle.query(statement, options).await.map(Rows::new) },
+    )
+}
+
+#[cfg_attr(false, returns = "Row | None")]
+#[pyfunction]
+pub(crate) fn query_first(
+    handle: Any<'_, '_>,
+    sql: Any<'_, '_>,
+    params: Any<'_, '_>,
+    options: Option<Options<'_, '_>>,
+    blocking: bool,
+) -> PyResult<Answer<FirstRow>> {
+    let (call, handle) = begin(handle, blocking)?;
+    let statement = convert::statement(sql, params)?.for_first_row();
+    let options: ReadOptions = parse(options, generated::read_options)?;
+    call.run(
+        IfAbandoned::Stop,
+        || async move { handle.query(statement, options).await.map(FirstRow) },
     )
 }
 

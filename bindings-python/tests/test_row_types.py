@@ -2,9 +2,10 @@
 
 import array
 import enum
+import functools
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta, timezone
-from typing import NamedTuple, TypedDict
+from typing import Any, NamedTuple, TypedDict
 from uuid import UUID, uuid4
 
 import numpy
@@ -88,6 +89,56 @@ def test_a_mismatch_names_the_column(node: quorumlite.Node, sql: str, reason: st
     with pytest.raises(quorumlite.DataError, match=reason) as raised:
         node.query(sql, row_type=Pair)
     assert raised.value.code == "SQLITE_MISMATCH"
+
+
+@dataclass
+class Gap:
+    id: int
+    absent: str = "default"
+    v: str = ""
+
+
+@dataclass(kw_only=True)
+class Keywords:
+    id: int
+    v: str
+
+
+class Wrapped:
+    def _initialize(self, id: int, v: str) -> None:  # noqa: A002
+        self.id, self.v = id, v
+
+    @functools.wraps(_initialize)
+    def __init__(self, **fields: Any) -> None:
+        self._initialize(**fields)
+
+
+@pytest.mark.parametrize("row_type", [Pair, Gap, Keywords, Wrapped])
+def test_each_column_reaches_its_field(node: quorumlite.Node, row_type: type) -> None:
+    found: list[Any] = node.query("SELECT 'a' AS v, 0 AS other, 1 AS id", row_type=row_type)
+    assert [(each.id, each.v) for each in found] == [(1, "a")]
+
+
+def test_each_row_is_checked(node: quorumlite.Node) -> None:
+    @dataclass
+    class Price:
+        column1: float | None
+
+    prices = node.query("VALUES (0.5), (2), (NULL)", row_type=Price)
+    assert [repr(price.column1) for price in prices] == ["0.5", "2.0", "None"]
+    with pytest.raises(quorumlite.DataError, match="column column1: it is str, not float"):
+        node.query("VALUES (0.5), ('2')", row_type=Price)
+
+
+def test_a_dict_takes_the_first_column_of_a_name(node: quorumlite.Node) -> None:
+    assert node.query("SELECT 1 AS a, 2 AS a, NULL AS A", row_type=dict) == [{"a": 1, "A": None}]
+
+
+def test_a_query_for_one_row_stops_there(node: quorumlite.Node) -> None:
+    endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i FROM n"
+    assert (node.query_one(endless), node.query_value(endless)) == ((1,), 1)
+    with node.transaction(read_only=True) as tx:
+        assert (tx.query_one(endless), tx.query_value(endless)) == ((1,), 1)
 
 
 def test_arrays_are_vectors(node: quorumlite.Node) -> None:

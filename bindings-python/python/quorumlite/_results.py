@@ -1,25 +1,12 @@
-"""The results of queries for one row, and the records returned by sessions and the outbox."""
+"""The records returned by sessions and the outbox."""
 
 from __future__ import annotations
 
 from typing import Any, final
 
 from ._errors import Error
-from ._quorumlite import Row, Rows
 from ._record import Record
 from ._types import Value
-
-
-def first_row[T](rows: Rows, row_type: type[T] | None) -> Row | T | None:
-    """Return the result of ``query_one``."""
-    if not rows:
-        return None
-    return rows[0] if row_type is None else rows[0].as_type(row_type)
-
-
-def first_value(rows: Rows) -> Any:
-    """Return the result of ``query_value``."""
-    return rows[0][0] if rows else None
 
 
 @final

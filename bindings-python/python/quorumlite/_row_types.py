@@ -1,70 +1,106 @@
-"""Converts rows to the application's classes, for ``Row.as_type`` and ``Rows.as_type``."""
+"""Plans how ``as_type`` converts rows to the application's classes, for ``src/row_types.rs``."""
 
 import inspect
 import struct
 import types
 import typing
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
-from functools import lru_cache
-from typing import Any
+from functools import lru_cache, partial
+from typing import Any, NamedTuple
 from uuid import UUID
 
 from ._errors import DataError
-from ._quorumlite import Row, Rows
 
 _Convert = Callable[[Any], object]
+
+_STORED_TYPES = (int, str, float, types.NoneType, bytes)
+
+
+class _Conversion(NamedTuple):
+    convert: _Convert
+    kept: tuple[type, ...]
+    """Values of exactly these types need no conversion, and ``convert`` does not get them."""
+
+
+_UNCHANGED = _Conversion(lambda value: value, _STORED_TYPES)
 
 
 @dataclass(frozen=True)
 class _Field:
     name: str
-    convert: _Convert
+    conversion: _Conversion
     is_required: bool
 
 
-def rows_as[T](rows: Rows, row_type: type[T]) -> list[T]:
-    """Implement ``Rows.as_type``."""
-    return list(map(_builder(row_type, rows.columns), rows))
+class _Source(NamedTuple):
+    """Where the value of a field comes from."""
+
+    name: str
+    position: int
+    kept: tuple[type, ...]
+    convert: _Convert
+    """For values of other types. It raises ``DataError`` if one does not fit."""
 
 
-def row_as[T](row: Row, row_type: type[T]) -> T:
-    """Implement ``Row.as_type``."""
-    return typing.cast(T, _builder(row_type, row.keys())(row))
+class _Plan(NamedTuple):
+    make: Callable[..., object]
+    is_positional: bool
+    """Whether ``make`` takes the values as its arguments. Otherwise it takes a dict of them."""
+    sources: tuple[_Source, ...]
 
 
-def _new_builder(row_type: type, columns: tuple[str, ...]) -> Callable[[Row], Any]:
+def _new_plan(row_type: type, columns: tuple[str, ...]) -> _Plan:
     if not isinstance(row_type, type):
         raise TypeError(f"row_type must be a class, not {type(row_type).__name__}")
     if row_type is dict:
-        return dict
-    found = []
-    for field in _fields(row_type):
+        fields = [_Field(name, _UNCHANGED, True) for name in dict.fromkeys(columns)]
+    else:
+        fields = _fields(row_type)
+    sources = tuple(_sources(row_type, fields, columns))
+    # The constructor of a SQLModel table converts and validates nothing.
+    if hasattr(row_type, "model_validate"):
+        return _Plan(row_type.model_validate, False, sources)
+    if row_type is dict or typing.is_typeddict(row_type):
+        return _Plan(dict, False, sources)
+    if _takes_by_position(row_type, [source.name for source in sources]):
+        return _Plan(row_type, True, sources)
+    return _Plan(lambda arguments: row_type(**arguments), False, sources)
+
+
+def _sources(row_type: type, fields: list[_Field], columns: Sequence[str]) -> Iterator[_Source]:
+    for field in fields:
         position = _position(columns, field.name)
         if position is not None:
-            found.append((field, position))
+            convert = partial(_convert, row_type, field)
+            yield _Source(field.name, position, field.conversion.kept, convert)
         elif field.is_required:
             raise _mismatch(row_type, f"there is no column {field.name} in {', '.join(columns)}")
 
-    def build(row: Row) -> object:
-        arguments = {}
-        for field, position in found:
-            try:
-                arguments[field.name] = field.convert(row[position])
-            except (TypeError, ValueError, ArithmeticError, struct.error) as reason:
-                raise _mismatch(row_type, f"column {field.name}: {reason}") from None
-        # The constructor of a SQLModel table converts and validates nothing.
-        if hasattr(row_type, "model_validate"):
-            return row_type.model_validate(arguments)
-        return row_type(**arguments)
 
-    return build
+def _convert(row_type: type, field: _Field, value: object) -> object:
+    try:
+        return field.conversion.convert(value)
+    except (TypeError, ValueError, ArithmeticError, struct.error) as reason:
+        raise _mismatch(row_type, f"column {field.name}: {reason}") from None
 
 
-_builder: Callable[[type, tuple[str, ...]], Callable[[Row], Any]] = lru_cache(256)(_new_builder)
+def _takes_by_position(row_type: type, names: list[str]) -> bool:
+    """Whether ``names`` are the first parameters of the constructor, which is faster that way."""
+    # A declared signature, or that of a wrapped function, need not be the one that is called.
+    if hasattr(row_type, "__signature__") or hasattr(row_type.__init__, "__wrapped__"):  # type: ignore[misc]
+        return False
+    # Both `__new__` and `__init__` get the arguments, but only one of them has that signature.
+    new: object = row_type.__new__
+    if new is not object.__new__ and not issubclass(row_type, tuple):
+        return False
+    parameters = inspect.signature(row_type).parameters.values()
+    positional = [each.name for each in parameters if each.kind is each.POSITIONAL_OR_KEYWORD]
+    has_others_first = any(each.kind is each.POSITIONAL_ONLY for each in parameters)
+    return not has_others_first and positional[: len(names)] == names
 
 
 def _position(columns: Sequence[str], name: str) -> int | None:
@@ -82,38 +118,40 @@ def _mismatch(row_type: type, reason: str) -> DataError:
 def _fields(row_type: type) -> list[_Field]:
     if hasattr(row_type, "model_fields"):  # pydantic, which also validates
         return [
-            _Field(info.alias or name, _converter(info.annotation, False), info.is_required())
+            _Field(info.alias or name, _conversion(info.annotation, False), info.is_required())
             for name, info in row_type.model_fields.items()
         ]
     if typing.is_typeddict(row_type):
         required = row_type.__required_keys__  # type: ignore[attr-defined]
         hints = typing.get_type_hints(row_type)
-        return [_Field(name, _converter(hint), name in required) for name, hint in hints.items()]
+        return [_Field(name, _conversion(hint), name in required) for name, hint in hints.items()]
     hints = typing.get_type_hints(row_type)
     hints = hints or typing.get_type_hints(row_type.__init__)  # type: ignore[misc]
     return [
-        _Field(name, _converter(hints.get(name)), parameter.default is parameter.empty)
+        _Field(name, _conversion(hints.get(name)), parameter.default is parameter.empty)
         for name, parameter in inspect.signature(row_type).parameters.items()
         if parameter.kind in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY)
     ]
 
 
-def _converter(hint: Any, checks: bool = True) -> _Convert:
+def _conversion(hint: Any, checks: bool = True) -> _Conversion:
     """Return the conversion to ``hint``. One that ``checks`` refuses NULL and other types."""
     is_union = isinstance(hint, types.UnionType)
     choices = set(typing.get_args(hint)) if is_union else {hint}
     allows_null = not checks or type(None) in choices
     choices.discard(type(None))
-    convert = _known(choices.pop(), checks) if len(choices) == 1 else None
+    only = choices.pop() if len(choices) == 1 else None
+    convert = _known(only, checks)
+    if convert is None:
+        return _UNCHANGED
 
     def convert_value(value: object) -> object:
-        if convert is None or (value is None and allows_null):
-            return value
         if value is None:
             raise ValueError("it is NULL: annotate the field with | None")
         return convert(value)
 
-    return convert_value
+    kept = [only] if only in _STORED_TYPES else []
+    return _Conversion(convert_value, (*kept, types.NoneType) if allows_null else tuple(kept))
 
 
 def _known(hint: Any, checks: bool) -> _Convert | None:
@@ -161,3 +199,5 @@ _CHECKED: dict[object, _Convert] = {
     Decimal: lambda value: Decimal(str(value)),
     UUID: lambda value: UUID(bytes=value) if isinstance(value, bytes) else UUID(str(value)),
 }
+
+plan: Callable[[type, tuple[str, ...]], _Plan] = lru_cache(256)(_new_plan)

@@ -14,7 +14,6 @@ from .._generated import BackupProgress, BackupSummary, ScriptSummary
 from .._migrations import MigrationReport, Migrations, native_migrations
 from .._quorumlite import NativeNode, Result, Row, Rows, query
 from .._request import WatchRequest
-from .._results import first_row, first_value
 from .._tasks import MaybeAwaitable, call_sql, run
 from .._types import Params, Path, Statement
 from .backup import load_backup, write_backup
@@ -27,7 +26,6 @@ from .sql import AsyncSqlHandle
 from .streams import AsyncRowStream, AsyncWatch
 from .transaction import AsyncTransaction
 from .verbs import AsyncDatabaseVerbs
-
 if TYPE_CHECKING:
     from _typeshed import SupportsRead, SupportsWrite
 
@@ -258,8 +256,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
     ) -> Row | T | None:
         """Run a query and return its first row, or ``None`` if there is none.
 
-        The arguments are as for ``query``. The query runs to its end, so give it a LIMIT if many
-        rows can match.
+        The arguments are as for ``query``. The query stops at that row.
 
         Raises:
             Error: As for ``query``.
@@ -268,7 +265,8 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
             >>> await node.query_one("SELECT * FROM person WHERE id = ?", [1])
             Row(id=1, name='ann')
         """
-        return first_row(await self._query(sql, params, options), row_type)
+        row = await self._query_first(sql, params, options)
+        return row if row is None or row_type is None else row.as_type(row_type)
 
     async def query_value(
         self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]
@@ -282,7 +280,8 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
             >>> await node.query_value("SELECT count(*) FROM person")
             1
         """
-        return first_value(await self._query(sql, params, options))
+        row = await self._query_first(sql, params, options)
+        return None if row is None else row[0]
 
     async def query_stream(
         self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]

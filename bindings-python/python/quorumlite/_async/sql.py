@@ -4,7 +4,16 @@ from collections.abc import Iterable, Mapping
 from typing import Any, TypeAlias
 
 from .._handle import Handle
-from .._quorumlite import Rows, execute, execute_batch, execute_many, query, query_stream
+from .._quorumlite import (
+    Row,
+    Rows,
+    execute,
+    execute_batch,
+    execute_many,
+    query,
+    query_first,
+    query_stream,
+)
 from .._tasks import call, call_sql
 from .._tracing import Tracer, listed
 from .._types import Params, Statement
@@ -17,9 +26,9 @@ _Options: TypeAlias = Mapping[str, object] | None
 class AsyncSqlHandle[Native](Handle[Native]):
     """The bodies of the SQL methods. Each subclass declares its own signatures and documentation.
 
-    A statement can be so quick that an empty ``with`` block would slow it down. So ``_query`` and
-    ``_execute`` enter none unless there is a hook, and the most frequent methods then also save
-    the frame of these two.
+    A statement can be so quick that an empty ``with`` block would slow it down. So the methods for
+    a single one enter none unless there is a hook, and the most frequent public methods then also
+    save their frame.
     """
 
     __slots__ = ("_tracer",)
@@ -34,6 +43,12 @@ class AsyncSqlHandle[Native](Handle[Native]):
             return await call_sql(query, self._native, sql, params, options)
         with self._tracer.trace(sql):
             return await call(query, self._native, sql, params, options)
+
+    async def _query_first(self, sql: str, params: Params, options: _Options) -> Row | None:
+        if self._tracer.hook.function is None:
+            return await call_sql(query_first, self._native, sql, params, options)
+        with self._tracer.trace(sql):
+            return await call(query_first, self._native, sql, params, options)
 
     async def _query_stream(self, sql: str, params: Params, options: _Options) -> AsyncRowStream:
         with self._tracer.trace(sql):

@@ -7,7 +7,6 @@ from typing import Any, Self, final, overload
 from .._enclosing import enter, leave
 from .._errors import Error
 from .._quorumlite import NativeTransaction, Row, Rows, TransactionResult, execute, query
-from .._results import first_row, first_value
 from .._tasks import call, call_sql
 from .._tracing import Tracer
 from .._types import Params, Statement
@@ -85,7 +84,8 @@ class AsyncTransaction(AsyncSqlHandle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        return first_row(await self._query(sql, params, None), row_type)
+        row = await self._query_first(sql, params, None)
+        return row if row is None or row_type is None else row.as_type(row_type)
 
     async def query_value(self, sql: str, params: Params = None) -> Any:
         """Run a query and return the first column of its first row, or ``None`` without a row.
@@ -93,7 +93,8 @@ class AsyncTransaction(AsyncSqlHandle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        return first_value(await self._query(sql, params, None))
+        row = await self._query_first(sql, params, None)
+        return None if row is None else row[0]
 
     async def query_stream(self, sql: str, params: Params = None) -> AsyncRowStream:
         """Stream a result of any size that includes this transaction's writes.

@@ -14,7 +14,6 @@ from .._errors import ConflictError
 from .._generated import BackupProgress, BackupSummary, ScriptSummary
 from .._migrations import MigrationReport, Migrations, native_migrations
 from .._quorumlite import NativeNode, Result, Row, Rows, query
-from .._results import first_row, first_value
 from .._types import Params, Path, Statement
 from .backup import load_backup, write_backup
 from .feed import FeedMethods
@@ -26,7 +25,6 @@ from .sql import SqlHandle
 from .streams import RowStream, Watch
 from .transaction import Transaction
 from .verbs import DatabaseVerbs
-
 if TYPE_CHECKING:
     from _typeshed import SupportsRead, SupportsWrite
 
@@ -257,8 +255,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
     ) -> Row | T | None:
         """Run a query and return its first row, or ``None`` if there is none.
 
-        The arguments are as for ``query``. The query runs to its end, so give it a LIMIT if many
-        rows can match.
+        The arguments are as for ``query``. The query stops at that row.
 
         Raises:
             Error: As for ``query``.
@@ -267,7 +264,8 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
             >>> node.query_one("SELECT * FROM person WHERE id = ?", [1])
             Row(id=1, name='ann')
         """
-        return first_row(self._query(sql, params, options), row_type)
+        row = self._query_first(sql, params, options)
+        return row if row is None or row_type is None else row.as_type(row_type)
 
     def query_value(
         self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]
@@ -281,7 +279,8 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
             >>> node.query_value("SELECT count(*) FROM person")
             1
         """
-        return first_value(self._query(sql, params, options))
+        row = self._query_first(sql, params, options)
+        return None if row is None else row[0]
 
     def query_stream(
         self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]

@@ -5,7 +5,16 @@ from collections.abc import Iterable, Mapping
 from typing import Any, TypeAlias
 
 from .._handle import Handle
-from .._quorumlite import Rows, execute, execute_batch, execute_many, query, query_stream
+from .._quorumlite import (
+    Row,
+    Rows,
+    execute,
+    execute_batch,
+    execute_many,
+    query,
+    query_first,
+    query_stream,
+)
 from .._tracing import Tracer, listed
 from .._types import Params, Statement
 from .streams import RowStream
@@ -16,9 +25,9 @@ _Options: TypeAlias = Mapping[str, object] | None
 class SqlHandle[Native](Handle[Native]):
     """The bodies of the SQL methods. Each subclass declares its own signatures and documentation.
 
-    A statement can be so quick that an empty ``with`` block would slow it down. So ``_query`` and
-    ``_execute`` enter none unless there is a hook, and the most frequent methods then also save
-    the frame of these two.
+    A statement can be so quick that an empty ``with`` block would slow it down. So the methods for
+    a single one enter none unless there is a hook, and the most frequent public methods then also
+    save their frame.
     """
 
     __slots__ = ("_tracer",)
@@ -32,6 +41,12 @@ class SqlHandle[Native](Handle[Native]):
             return query(self._native, sql, params, options, True)
         with self._tracer.trace(sql):
             return query(self._native, sql, params, options, True)
+
+    def _query_first(self, sql: str, params: Params, options: _Options) -> Row | None:
+        if self._tracer.hook.function is None:
+            return query_first(self._native, sql, params, options, True)
+        with self._tracer.trace(sql):
+            return query_first(self._native, sql, params, options, True)
 
     def _query_stream(self, sql: str, params: Params, options: _Options) -> RowStream:
         with self._tracer.trace(sql):

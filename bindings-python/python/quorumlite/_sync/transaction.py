@@ -8,7 +8,6 @@ from typing import Any, Self, final, overload
 from .._enclosing import enter, leave
 from .._errors import Error
 from .._quorumlite import NativeTransaction, Row, Rows, TransactionResult, execute, query
-from .._results import first_row, first_value
 from .._tracing import Tracer
 from .._types import Params, Statement
 from .sql import SqlHandle
@@ -82,7 +81,8 @@ class Transaction(SqlHandle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        return first_row(self._query(sql, params, None), row_type)
+        row = self._query_first(sql, params, None)
+        return row if row is None or row_type is None else row.as_type(row_type)
 
     def query_value(self, sql: str, params: Params = None) -> Any:
         """Run a query and return the first column of its first row, or ``None`` without a row.
@@ -90,7 +90,8 @@ class Transaction(SqlHandle[NativeTransaction]):
         Raises:
             Error: As for ``query``.
         """
-        return first_value(self._query(sql, params, None))
+        row = self._query_first(sql, params, None)
+        return None if row is None else row[0]
 
     def query_stream(self, sql: str, params: Params = None) -> RowStream:
         """Stream a result of any size that includes this transaction's writes.
