@@ -25,7 +25,7 @@ CONSOLE := core/http/console
 CONSOLE_TOOLS := $(CONSOLE)/node_modules/.package-lock.json
 PYTHON_FOLDERS := bindings-python core/tool/tests docs/site examples/demo examples/mixed examples/python tests tools
 # The sources that pass strict mypy. Add each new one.
-TYPED_PYTHON := $(addprefix python/quorumlite/,_rebuild.py _async/sql.py _tasks.py django/schema.py)
+TYPED_PYTHON := $(addprefix python/quorumlite/,_rebuild.py _row_types.py _webhook.py _async/sql.py _tasks.py django/schema.py)
 TYPED_PYTHON += $(addprefix ../,$(wildcard tests/benchmarks/features/*.py tests/benchmarks/features/python/*.py))
 
 library = $(TARGET)/debug/lib$(1).$(if $(filter Darwin,$(shell uname)),dylib,so)

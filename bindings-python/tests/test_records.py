@@ -27,5 +27,18 @@ def test_records_behave_as_frozen_dataclasses() -> None:
 
 
 def test_import_skips_slow_modules() -> None:
-    code = "import sys, quorumlite; print({'asyncio', 'dataclasses', 'inspect'} & {*sys.modules})"
+    slow = {"annotationlib", "asyncio", "dataclasses", "inspect", "threading"}
+    # A site's own start-up code may have imported some.
+    code = f"import sys; slow = {slow} - {{*sys.modules}}; import quorumlite; "
+    code += "print(slow & {*sys.modules})"
     assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"
+
+
+def test_annotations_resolve_although_their_modules_load_lazily() -> None:
+    code = """
+import quorumlite, typing
+[options] = typing.get_args(typing.get_type_hints(quorumlite.Database.execute)["options"])
+webhook = typing.get_type_hints(quorumlite.Database.create_feed)["webhook"]
+print("key" in typing.get_type_hints(options), webhook == quorumlite.Webhook | None)
+"""
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "True True\n"

@@ -34,12 +34,22 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Literal, TypeAlias, TypedDict, cast, final
+from typing import Any, Literal, TypeAlias, cast, final
 lazy from datetime import datetime
 
 from ._ready import Ready
 from ._record import Record
 from ._types import Path"""
+
+# The package imports this module lazily, because a `TypedDict` loads `annotationlib` and `ast`.
+OPTIONS_HEAD = '''\
+"""The types of ``**options``, which only type checkers and ``get_type_hints`` need."""
+
+from collections.abc import Mapping, Sequence
+from typing import TypedDict
+
+from ._generated import {names}
+from ._types import Path'''
 
 EXPAND_OPTIONS = '''
 
@@ -156,28 +166,42 @@ def enum_alias(enum: Type):
     yield docstring(STYLE.doc(enum), "")
 
 
-def open_options():
-    yield '\n\nclass Options(TypedDict, total=False):\n    """The options of ``open``."""\n'
-    for option in OPTIONS:
-        yield attribute(option, option_type(option))
+def option_decorators():
     yield EXPAND_OPTIONS.format(
         arguments=arguments_section(CONFIG.fields),
         parameters=parameters(CONFIG.fields),
         keywords="\n".join(f"            {option.name}={option.name}," for option in OPTIONS),
     )
+    yield "\n\n_KEYWORDS: dict[str, str] = {}"
+    for name, options in call_options().items():
+        section = arguments_section(options, "Keyword Args")
+        yield f'\n\n_KEYWORDS["Unpack[_options.{name}]"] = """\n{section}\n"""'
 
 
-def call_options(name: str, options: list[Field]):
+def call_options() -> dict[str, list[Field]]:
+    groups = {struct.name: struct.fields for struct in CALLS.values()}
+    groups["QueryOptions"] = call_fields("ReadOptions", "query")
     # Only `run_in_transaction` retries.
-    options = [option for option in options if option.name != "retries"]
-    yield f"\n\nclass {name}(TypedDict, total=False):"
-    for option in options:
-        if option.optional or option.kind == "duration":
-            yield attribute(option, option_type(option))
-        else:
-            yield attribute(option, TYPES.get(option.kind, option.type))
-    section = arguments_section(options, "Keyword Args")
-    yield f'\n\n_KEYWORDS["Unpack[core.{name}]"] = """\n{section}\n"""'
+    return {
+        name: [option for option in options if option.name != "retries"]
+        for name, options in groups.items()
+    }
+
+
+def option_classes():
+    every = [*OPTIONS, *(option for group in call_options().values() for option in group)]
+    names = sorted({option.type for option in every} & {*ENUMS, *INPUTS})
+    yield OPTIONS_HEAD.format(names=", ".join(names))
+    yield '\n\nclass Options(TypedDict, total=False):\n    """The options of ``open``."""\n'
+    for option in OPTIONS:
+        yield attribute(option, option_type(option))
+    for name, options in call_options().items():
+        yield f"\n\nclass {name}(TypedDict, total=False):"
+        for option in options:
+            if option.optional or option.kind == "duration":
+                yield attribute(option, option_type(option))
+            else:
+                yield attribute(option, TYPES.get(option.kind, option.type))
 
 
 def input_class(struct: Type):
@@ -210,11 +234,7 @@ def types():
     yield IMPORTS
     for enum in ENUMS.values():
         yield from enum_alias(enum)
-    yield from open_options()
-    yield "\n\n_KEYWORDS: dict[str, str] = {}"
-    for struct in CALLS.values():
-        yield from call_options(struct.name, struct.fields)
-    yield from call_options("QueryOptions", call_fields("ReadOptions", "query"))
+    yield from option_decorators()
     for struct in INPUTS.values():
         if struct is not CONFIG:
             yield from input_class(struct)
@@ -270,6 +290,7 @@ def codes():
 
 FILES = {
     "bindings-python/python/quorumlite/_generated.py": types,
+    "bindings-python/python/quorumlite/_options.py": option_classes,
     "bindings-python/python/quorumlite/_async/verbs.py": verbs,
     "bindings-python/python/quorumlite/_error_code.py": codes,
 }

@@ -18,7 +18,7 @@ A write that is interrupted, is cancelled or times out **may still be applied**.
 from abc import ABCMeta as _ABCMeta
 from collections.abc import Sequence as _Sequence
 
-from ._changes import Change, Commit, Webhook
+from ._changes import Change, Commit
 from ._directory import check, recover_lost_quorum, sign_out
 from ._error_code import ErrorCode
 from ._errors import (
@@ -85,6 +85,7 @@ from ._types import Param, Params, Path, Statement, Value
 
 # asyncio takes longer to import than the whole package.
 lazy from . import aio
+lazy from ._webhook import Webhook
 
 __all__ = [
     "AlreadyCommittedError",

@@ -3,20 +3,9 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Any, Literal, NamedTuple, final
+from typing import Any, Literal, final
 
 from ._record import Record
-
-
-class Webhook(NamedTuple):
-    """An HTTP endpoint that receives the changes of a feed. See docs/guides/changes.md#webhooks."""
-
-    url: str
-    """An ``http`` or ``https`` URL."""
-    credential: str | None = None
-    """The name of the signing secret in each node's ``credentials`` option."""
-    format: Literal["rqlite", "debezium"] = "rqlite"
-    """The JSON format of the request body."""
 
 
 @final

@@ -1,10 +1,10 @@
 """Tracks the transactions that enclose a call, so that a write does not wait for one of them."""
 
 import sys
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+lazy import threading
 
 from ._quorumlite import NativeNode, NativeTransaction
 

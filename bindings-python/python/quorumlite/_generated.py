@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Literal, TypeAlias, TypedDict, cast, final
+from typing import Any, Literal, TypeAlias, cast, final
 lazy from datetime import datetime
 
 from ._ready import Ready
@@ -28,191 +28,6 @@ first write (``deferred``) or at its first statement (``immediate``)."""
 
 BackupFormat: TypeAlias = Literal["sqlite"] | Literal["sql"]
 """The file format of a backup."""
-
-
-class Options(TypedDict, total=False):
-    """The options of ``open``."""
-
-    node_id: str | None
-    """The node's name in its cluster: 1 to 64 characters from ``a-z A-Z 0-9 . _ -``. By default
-    a name is generated once and stored in the data directory."""
-    listen: str | None
-    """The address (``host:port``) on which to accept connections from other nodes. Without it,
-    the node is standalone and does not use the network."""
-    advertise: str | None
-    """The address (``host:port``) at which other nodes reach this one. The default is
-    ``listen``."""
-    join: Sequence[str] | None
-    """Addresses of members of the cluster to join. Joining again is harmless, and a node with
-    this option never bootstraps a new cluster. A service name such as
-    ``_quorumlite._tcp.example.com`` stands for the nodes in its DNS SRV records. The second
-    node of a cluster votes only once a third has joined, or after ``Node.promote``."""
-    peers: Sequence[str] | None
-    """The addresses of all initial nodes of the cluster, including this one. Give each node the
-    same list. They may start in any order. The first start needs all of them; later starts need
-    only a majority. With ``bootstrap_expect``, one DNS name can stand for all of them."""
-    secret: str | None
-    """A secret that all nodes share. It encrypts and authenticates their connections. It needs
-    at least 16 bytes, and should be random, like the output of ``openssl rand -hex 32``."""
-    ca: Path | None
-    """The PEM file of the certificate authority that signed every node's certificate. Use it
-    with ``cert`` and ``key``, instead of ``secret``."""
-    cert: Path | None
-    """The PEM file of this node's certificate chain."""
-    key: Path | None
-    """The PEM file of this node's private key."""
-    insecure: bool
-    """Lets anyone who can reach the port read and write, over unencrypted TCP. Otherwise a node
-    without credentials talks only to the same operating system user, on loopback."""
-    role: Role
-    """Whether the node is a voter, or a learner that keeps a replica without voting. A learner
-    with ``join`` and without ``listen`` is a dial-out replica, which accepts no connections."""
-    timeout: float | None
-    """The default timeout of every call. It also limits opening, unless ``start_timeout``
-    applies or a standalone database is created. The default is 10 seconds and the maximum is
-    one day. Given in seconds."""
-    consistency: Consistency | None
-    """The consistency level of reads that do not specify one. The default is ``acknowledged``,
-    which needs a majority of the cluster, or ``session`` on a dial-out replica."""
-    max_log_bytes: int | None
-    """The size in bytes that the Raft log may reach before its applied and durable entries are
-    purged. The default is 32 MiB and the minimum is 1 MiB. At most an eighth of the disk is
-    used."""
-    check_interval: float | None
-    """How often this node scrubs its files: from one second to one day, which is the default.
-    It then verifies all pages in the background, and repairs damaged ones from another node.
-    Given in seconds."""
-    failure_domain: str | None
-    """A label of at most 64 bytes for the node's machine, rack or zone. A cluster that
-    maintains its voters automatically spreads them across the labels."""
-    voters: int | None
-    """The number of voters in a cluster that this node bootstraps: 3, 5, 7 or 9. Further
-    members are learners, and one of them replaces a voter that is unreachable for 30 seconds.
-    By default every node opened as a voter votes. To change an existing cluster, use
-    ``Node.keep_voters``."""
-    announce: bool
-    """Announces the node on the local network by multicast DNS once it is a member. Other nodes
-    find it with ``_quorumlite._tcp.local`` in ``join``. This requires a secret or
-    certificates."""
-    socket: bool
-    """Lets other processes and the command line tool use the node, through a socket in the data
-    directory that only the same user can open. Turning it off implies ``exclusive``. Android
-    and iOS have no such socket. If a process opens a directory twice, the first call
-    decides."""
-    backups: Backups | None
-    """Backs up the cluster to an object store or a directory while this node leads, so set it
-    on every voter. Writes never wait for a backup. Failures are retried, and reported by
-    ``Status.problems`` and as events."""
-    restore: Restore | None
-    """Backups that initialize an empty data directory, for a standalone node or the first node
-    of a new cluster. They are ignored if the directory already has a database. The time to
-    restore does not count towards ``timeout``."""
-    credentials: Mapping[str, str] | None
-    """The secrets that sign webhooks, by name. A secret is ``whsec_`` followed by a key in
-    base64. Feeds store only the name, so give every voter the same credentials."""
-    webhook_ca: Path | None
-    """The PEM file of the certificate authorities to trust for webhooks, instead of the
-    system's."""
-    webhook_cert: Path | None
-    """The PEM file of the client certificate chain for webhooks. Use it with
-    ``webhook_key``."""
-    webhook_key: Path | None
-    """The PEM file of the private key of ``webhook_cert``."""
-    http: str | None
-    """The address (``host:port``) on which to serve rqlite's HTTP API and the web console. By
-    default the node serves no HTTP. An address other than loopback needs ``http_users``.
-    Android and iOS have no HTTP server."""
-    http_advertise: str | None
-    """The URL at which clients reach this node, for redirects and member lists. By default it
-    is derived from ``http``, with the host of ``advertise`` in place of a wildcard address."""
-    http_users: Path | None
-    """The JSON file of HTTP users and their permissions, in rqlite's format. It is reloaded
-    when it changes."""
-    http_allow_anonymous: bool
-    """Lets anyone who can reach the HTTP port read and write. Otherwise a server without
-    ``http_users`` admits only the same operating system user, on loopback."""
-    http_cert: Path | None
-    """The PEM file of the certificate chain for HTTPS. Use it with ``http_key``."""
-    http_key: Path | None
-    """The PEM file of the private key of ``http_cert``."""
-    http_client_ca: Path | None
-    """The PEM file of the authorities that sign client certificates. HTTPS clients must then
-    present one."""
-    http_origins: Sequence[str] | None
-    """The origins of web pages that may call the HTTP API (CORS), such as
-    ``https://app.example.com``. By default only the console may."""
-    http_hosts: Sequence[str] | None
-    """Additional host names under which clients reach the HTTP server, such as that of a
-    proxy."""
-    http_stored_values: bool
-    """Keeps the HTTP API from converting values under ``rqlite_defaults``. Without that option,
-    it converts none."""
-    rqlite_defaults: bool
-    """Turns foreign keys off and accepts strings in double quotes, as rqlite does, in the
-    statements of this handle and of its HTTP server. That server also converts dates, booleans
-    and hex literals as rqlite does."""
-    secure_delete: bool
-    """Overwrites deleted data with zeros, like ``PRAGMA secure_delete``, in the statements of
-    this handle and of its HTTP server. Without it, devices and backups get deleted rows. A
-    driver's connection always starts with it, and can turn it off with that PRAGMA."""
-    exclusive: bool
-    """Makes opening fail with ``CONFIG_IN_USE`` if another process has the directory open,
-    instead of sharing that process's node. Later processes can still share this one's."""
-    accepted_secrets: Sequence[str] | None
-    """Other secrets that peers may present. To rotate ``secret``, restart the nodes one at a
-    time in three rounds: accept the new secret; present it and accept the old one; drop the old
-    one."""
-    max_database_bytes: int | None
-    """The limit in bytes for the size of each database. Writes that would make one larger fail
-    with ``SQLITE_FULL``; deleting still works, and makes room for others. The leader's value
-    applies. By default there is no limit."""
-    import_file: Path | None
-    """An SQLite file or dump from which a new cluster starts, such as a backup or the file that
-    an application has used so far. The node that creates the cluster imports it once and leaves
-    it unchanged. It may be set on every node, and only one needs the file, at the first start.
-    Opening fails with ``CONFIG_LOAD`` if none has it then, or if it holds other data than was
-    imported."""
-    token: str | None
-    """A device's token from ``Node.issue_token``, in place of ``secret`` or certificates. It
-    needs ``join`` and the learner role, and excludes ``listen``."""
-    read_leases: bool
-    """Lets this member take a read lease while it reads at ``acknowledged``, so that those
-    reads use no network. Writes on all nodes then wait until this one has applied them. It is
-    on by default; turn it off on a distant member whose reads may be slow."""
-    database: str | None
-    """The database that this handle or connection uses, which must exist. The default is
-    ``main``, or on a device whose token does not cover that, the first database that the token
-    names."""
-    failure_timeout: float | None
-    """How long a member may be silent before it counts as failed: from 1 to 10 seconds, and 2
-    by default. A silent leader is replaced within this time. Raise it if pauses of the machines
-    or of the network cause elections, and give every member the same value. Given in
-    seconds."""
-    max_cache_bytes: int | None
-    """The memory in bytes for the idle connections of this process, with their schemas,
-    statements and pages. The default is 128 MiB, which is enough for several hundred databases.
-    A database whose connection was dropped must parse its schema again at its next use."""
-    start_timeout: float | None
-    """How long the first start of a member waits for its ``peers``, or until it has joined the
-    cluster at ``join``. The default is 60 seconds and the maximum is one day. Given in
-    seconds."""
-    offline_writes: bool
-    """Sends the writes and transactions of this handle through the outbox, so that they work
-    offline. They return once they are on this device's disk, and the cluster may still reject
-    them. Only a dial-out replica can have this option. Drivers such as ``sqlite3`` ignore
-    it."""
-    bootstrap_expect: int | None
-    """The number of initial nodes, at least 2. ``peers`` may then have a DNS name with several
-    addresses, or a service name such as ``_quorumlite._tcp.example.com``. The cluster forms
-    once exactly this many nodes have found each other. Nodes that start later join it."""
-    avoid_leadership: bool
-    """Makes this voter hand leadership to another one as soon as that can take it. Use it on a
-    small or distant machine that only completes the majority. It still stores all data, and
-    leads while no other voter can."""
-    device_label: str | None
-    """A text that the cluster lists with this device's token, such as the version of the
-    application. It has at most 128 bytes of UTF-8 and no control characters, and needs
-    ``token``."""
 
 
 _ARGUMENTS = """
@@ -496,25 +311,7 @@ def document_options[C: type](cls: C) -> C:
 _KEYWORDS: dict[str, str] = {}
 
 
-class ReadOptions(TypedDict, total=False):
-    consistency: Consistency | None
-    """How fresh the result must be, from ``none`` (the local copy, however old) to
-    ``linearizable``. The default is the node's level. See ``docs/concepts/consistency.md``."""
-    max_staleness: float | None
-    """The maximum age of this node's data, for ``none`` and ``session``. Older data fails with
-    ``STALE``. Given in seconds."""
-    timeout: float | None
-    """The timeout of the call. For a stream, it applies to opening it and to each batch. Given
-    in seconds."""
-    idle_timeout: float | None
-    """How long a stream may go unread; 5 minutes if unset. It then releases its snapshot and
-    fails with ``BUSY_TRANSACTION_TIME``. Given in seconds."""
-    confirmed: bool
-    """Reads only what the cluster has confirmed. By default, a dial-out replica also shows the
-    pending writes of its outbox."""
-
-
-_KEYWORDS["Unpack[core.ReadOptions]"] = """
+_KEYWORDS["Unpack[_options.ReadOptions]"] = """
     Keyword Args:
         consistency: How fresh the result must be, from ``none`` (the local copy, however old)
             to ``linearizable``. The default is the node's level. See
@@ -530,18 +327,7 @@ _KEYWORDS["Unpack[core.ReadOptions]"] = """
 """
 
 
-class WriteOptions(TypedDict, total=False):
-    timeout: float | None
-    """The deadline of the call. A write that misses it may still be applied; the error's code
-    says so. For a queued write, it limits only the wait for space in the queue. Given in
-    seconds."""
-    key: str | None
-    """An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied write
-    with the same key within a day, on any node, returns the first result and applies nothing. A
-    failed write does not use up its key."""
-
-
-_KEYWORDS["Unpack[core.WriteOptions]"] = """
+_KEYWORDS["Unpack[_options.WriteOptions]"] = """
     Keyword Args:
         timeout: The deadline of the call. A write that misses it may still be applied; the
             error's code says so. For a queued write, it limits only the wait for space in the
@@ -552,29 +338,7 @@ _KEYWORDS["Unpack[core.WriteOptions]"] = """
 """
 
 
-class TransactionOptions(TypedDict, total=False):
-    read_only: bool
-    """Allows only reads, all from one snapshot. Such a transaction never takes the write
-    lock."""
-    consistency: Consistency | None
-    """How fresh the snapshot must be; by default the node's level. A transaction that writes is
-    validated against the newest state regardless."""
-    mode: TransactionMode | None
-    """When to take the write lock. The default is ``immediate``, or ``optimistic`` on a
-    dial-out replica. A retry after two conflicts always takes the lock at once."""
-    timeout: float | None
-    """The deadline of each call. Given in seconds."""
-    idle_timeout: float | None
-    """The longest pause between statements before the transaction can lose its snapshot or the
-    write lock; 5 s by default. Given in seconds."""
-    total_timeout: float | None
-    """The time limit, counted from the first statement; 60 s by default. Given in seconds."""
-    key: str | None
-    """An idempotency key, as for a single write. If it has already committed, the first
-    statement or the commit fails with ``ALREADY_COMMITTED``."""
-
-
-_KEYWORDS["Unpack[core.TransactionOptions]"] = """
+_KEYWORDS["Unpack[_options.TransactionOptions]"] = """
     Keyword Args:
         read_only: Allows only reads, all from one snapshot. Such a transaction never takes the
             write lock.
@@ -592,28 +356,7 @@ _KEYWORDS["Unpack[core.TransactionOptions]"] = """
 """
 
 
-class SessionOptions(TypedDict, total=False):
-    consistency: Consistency | None
-    """The consistency level of reads and of each transaction's snapshot."""
-    timeout: float | None
-    """The deadline of each statement. If unset, the node's timeout limits only waiting. Given
-    in seconds."""
-    idle_timeout: float | None
-    """The longest pause between two statements of a transaction; 60 s by default. A holder of
-    the write lock may pause longer while no other writer waits. A stream outside a transaction
-    may go unread for as long, but at least 5 minutes. Given in seconds."""
-    total_timeout: float | None
-    """How long a transaction may take from its first statement on; unlimited by default. Given
-    in seconds."""
-    after: int
-    """Reads include at least this log index, typically another session's ``Session.index``."""
-    transaction_mode: TransactionMode
-    """The mode of a plain BEGIN; ``deferred`` by default, as in SQLite."""
-    lossy_text: bool
-    """Replaces invalid UTF-8 with U+FFFD instead of failing with ``SQL_INVALID_UTF8``."""
-
-
-_KEYWORDS["Unpack[core.SessionOptions]"] = """
+_KEYWORDS["Unpack[_options.SessionOptions]"] = """
     Keyword Args:
         consistency: The consistency level of reads and of each transaction's snapshot.
         timeout: The deadline of each statement. If unset, the node's timeout limits only
@@ -632,30 +375,7 @@ _KEYWORDS["Unpack[core.SessionOptions]"] = """
 """
 
 
-class BackupOptions(TypedDict, total=False):
-    format: BackupFormat
-    """The file format; a SQLite file by default."""
-    overwrite: bool
-    """Atomically replaces an existing file. Without this, an existing file is an error."""
-    vacuum: bool
-    """Runs ``VACUUM`` on the copy to remove free pages. This needs disk space for two
-    copies."""
-    compress: bool
-    """Compresses with gzip. ``Database.load``, ``import_file`` and
-    ``Database.execute_script_file`` accept compressed files."""
-    after: int
-    """Waits until this log index is applied, for example that of a write made on another
-    node."""
-    key: str | None
-    """Encrypts the backup with this key, a random string of at least 16 bytes. Only ``load``
-    and ``restore`` can read the result, and they need the same key."""
-    consistency: Consistency | None
-    """How fresh the backup must be. By default it has every acknowledged write, whatever the
-    node's level, and so needs a majority. ``session`` copies this node's data however old it
-    is, which is the default on a dial-out replica."""
-
-
-_KEYWORDS["Unpack[core.BackupOptions]"] = """
+_KEYWORDS["Unpack[_options.BackupOptions]"] = """
     Keyword Args:
         format: The file format; a SQLite file by default.
         overwrite: Atomically replaces an existing file. Without this, an existing file is an
@@ -674,22 +394,7 @@ _KEYWORDS["Unpack[core.BackupOptions]"] = """
 """
 
 
-class QueryOptions(TypedDict, total=False):
-    consistency: Consistency | None
-    """How fresh the result must be, from ``none`` (the local copy, however old) to
-    ``linearizable``. The default is the node's level. See ``docs/concepts/consistency.md``."""
-    max_staleness: float | None
-    """The maximum age of this node's data, for ``none`` and ``session``. Older data fails with
-    ``STALE``. Given in seconds."""
-    timeout: float | None
-    """The timeout of the call. For a stream, it applies to opening it and to each batch. Given
-    in seconds."""
-    confirmed: bool
-    """Reads only what the cluster has confirmed. By default, a dial-out replica also shows the
-    pending writes of its outbox."""
-
-
-_KEYWORDS["Unpack[core.QueryOptions]"] = """
+_KEYWORDS["Unpack[_options.QueryOptions]"] = """
     Keyword Args:
         consistency: How fresh the result must be, from ``none`` (the local copy, however old)
             to ``linearizable``. The default is the node's level. See

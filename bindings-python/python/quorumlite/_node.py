@@ -6,9 +6,10 @@ import os
 from typing import Unpack
 
 from . import _exit, _quorumlite
-from ._generated import Options, expand_options
+from ._generated import expand_options
 from ._sync.node import Node
 from ._types import Path
+lazy from ._options import Options
 
 
 @expand_options

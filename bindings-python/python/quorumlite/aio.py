@@ -25,7 +25,8 @@ from ._async.queue import AsyncQueuedWrite
 from ._async.session import AsyncSession
 from ._async.streams import AsyncEventStream, AsyncRowStream, AsyncWatch
 from ._async.transaction import AsyncTransaction
-from ._generated import Options, expand_options
+from ._generated import expand_options
+from ._options import Options
 from ._request import Request
 from ._tasks import run
 from ._types import Path

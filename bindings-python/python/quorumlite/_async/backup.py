@@ -2,9 +2,9 @@
 
 import io
 import os
-import warnings
 from collections.abc import Callable, Mapping
 from typing import Any
+lazy import warnings
 
 from .._generated import BackupProgress, BackupSummary, make_backup_progress, make_backup_summary
 from .._quorumlite import NativeNode

@@ -26,6 +26,8 @@ from .sql import AsyncSqlHandle
 from .streams import AsyncRowStream, AsyncWatch
 from .transaction import AsyncTransaction
 from .verbs import AsyncDatabaseVerbs
+lazy from .. import _options
+
 if TYPE_CHECKING:
     from _typeshed import SupportsRead, SupportsWrite
 
@@ -67,7 +69,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         check_write(self._native)
 
     async def execute(
-        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
+        self, sql: str, params: Params = None, **options: Unpack[_options.WriteOptions]
     ) -> Result:
         """Run one write on the cluster and wait until it is committed.
 
@@ -101,7 +103,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         return result
 
     async def execute_batch(
-        self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
+        self, statements: Iterable[Statement], **options: Unpack[_options.WriteOptions]
     ) -> list[Result]:
         """Run several statements as one atomic write, and return one result for each.
 
@@ -119,7 +121,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         return await self._execute_batch(statements, options)
 
     async def execute_many(
-        self, sql: str, rows: Iterable[Params], **options: Unpack[core.WriteOptions]
+        self, sql: str, rows: Iterable[Params], **options: Unpack[_options.WriteOptions]
     ) -> Result:
         """Run ``sql`` once with each of ``rows`` as its parameters, as one atomic write.
 
@@ -139,7 +141,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         return result
 
     async def enqueue(
-        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
+        self, sql: str, params: Params = None, **options: Unpack[_options.WriteOptions]
     ) -> AsyncQueuedWrite:
         """Queue a write and return without waiting for its commit.
 
@@ -175,7 +177,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         params: Params = None,
         *,
         row_type: None = None,
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> Rows: ...
 
     @overload
@@ -185,7 +187,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         params: Params = None,
         *,
         row_type: type[T],
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> list[T]: ...
 
     async def query[T](
@@ -194,7 +196,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         params: Params = None,
         *,
         row_type: type[T] | None = None,
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> Rows | list[T]:
         """Run a query and return all its rows.
 
@@ -233,7 +235,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         params: Params = None,
         *,
         row_type: None = None,
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> Row | None: ...
 
     @overload
@@ -243,7 +245,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         params: Params = None,
         *,
         row_type: type[T],
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> T | None: ...
 
     async def query_one[T](
@@ -252,7 +254,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         params: Params = None,
         *,
         row_type: type[T] | None = None,
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> Row | T | None:
         """Run a query and return its first row, or ``None`` if there is none.
 
@@ -269,7 +271,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         return row if row is None or row_type is None else row.as_type(row_type)
 
     async def query_value(
-        self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]
+        self, sql: str, params: Params = None, **options: Unpack[_options.QueryOptions]
     ) -> Any:
         """Run a query and return the first column of its first row, or ``None`` without a row.
 
@@ -284,7 +286,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         return None if row is None else row[0]
 
     async def query_stream(
-        self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]
+        self, sql: str, params: Params = None, **options: Unpack[_options.ReadOptions]
     ) -> AsyncRowStream:
         """Stream a result of any size from one snapshot, in bounded memory.
 
@@ -327,7 +329,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
 
         return WatchRequest(start())
 
-    def transaction(self, **options: Unpack[core.TransactionOptions]) -> AsyncTransaction:
+    def transaction(self, **options: Unpack[_options.TransactionOptions]) -> AsyncTransaction:
         """Begin an interactive transaction. It holds no resources before its first statement.
 
         The ``async with`` block commits at its end, or rolls back on an exception. By default
@@ -358,7 +360,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         work: Callable[[AsyncTransaction], Awaitable[T]],
         *,
         retries: int = 10,
-        **options: Unpack[core.TransactionOptions],
+        **options: Unpack[_options.TransactionOptions],
     ) -> T:
         """Run ``await work(tx)`` in a transaction, commit, and return its result.
 
@@ -391,7 +393,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
                 if not await run(attempts.prepare_retry, native):
                     raise
 
-    def session(self, **options: Unpack[core.SessionOptions]) -> AsyncSession:
+    def session(self, **options: Unpack[_options.SessionOptions]) -> AsyncSession:
         """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
 
         Examples:
@@ -447,7 +449,7 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
         path: Path | SupportsWrite[bytes],
         *,
         progress: Callable[[BackupProgress], object] | None = None,
-        **options: Unpack[core.BackupOptions],
+        **options: Unpack[_options.BackupOptions],
     ) -> BackupSummary:
         """Write an online backup of this database.
 

@@ -4,12 +4,13 @@ from collections.abc import Sequence
 from typing import Self, final
 
 from .. import _quorumlite
-from .._changes import Commit, Webhook, make_commit
+from .._changes import Commit, make_commit
 from .._handle import Handle
 from .._idle import wait_ready
 from .._quorumlite import NativeFeed, NativeNode
 from .._request import Request
 from .._tasks import IS_ASYNC, run
+lazy from .._webhook import Webhook
 
 
 @final

@@ -6,7 +6,8 @@ import tempfile
 from typing import Any, Self, Unpack, final
 
 from .. import _exit, _quorumlite
-from .._generated import Options, expand_options
+from .._generated import expand_options
+from .._options import Options
 from .._tasks import run
 from .._types import Path
 from .node import AsyncNode

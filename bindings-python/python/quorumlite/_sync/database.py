@@ -25,6 +25,8 @@ from .sql import SqlHandle
 from .streams import RowStream, Watch
 from .transaction import Transaction
 from .verbs import DatabaseVerbs
+lazy from .. import _options
+
 if TYPE_CHECKING:
     from _typeshed import SupportsRead, SupportsWrite
 
@@ -66,7 +68,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         check_write(self._native)
 
     def execute(
-        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
+        self, sql: str, params: Params = None, **options: Unpack[_options.WriteOptions]
     ) -> Result:
         """Run one write on the cluster and wait until it is committed.
 
@@ -100,7 +102,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         return result
 
     def execute_batch(
-        self, statements: Iterable[Statement], **options: Unpack[core.WriteOptions]
+        self, statements: Iterable[Statement], **options: Unpack[_options.WriteOptions]
     ) -> list[Result]:
         """Run several statements as one atomic write, and return one result for each.
 
@@ -118,7 +120,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         return self._execute_batch(statements, options)
 
     def execute_many(
-        self, sql: str, rows: Iterable[Params], **options: Unpack[core.WriteOptions]
+        self, sql: str, rows: Iterable[Params], **options: Unpack[_options.WriteOptions]
     ) -> Result:
         """Run ``sql`` once with each of ``rows`` as its parameters, as one atomic write.
 
@@ -138,7 +140,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         return result
 
     def enqueue(
-        self, sql: str, params: Params = None, **options: Unpack[core.WriteOptions]
+        self, sql: str, params: Params = None, **options: Unpack[_options.WriteOptions]
     ) -> QueuedWrite:
         """Queue a write and return without waiting for its commit.
 
@@ -174,7 +176,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         params: Params = None,
         *,
         row_type: None = None,
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> Rows: ...
 
     @overload
@@ -184,7 +186,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         params: Params = None,
         *,
         row_type: type[T],
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> list[T]: ...
 
     def query[T](
@@ -193,7 +195,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         params: Params = None,
         *,
         row_type: type[T] | None = None,
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> Rows | list[T]:
         """Run a query and return all its rows.
 
@@ -232,7 +234,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         params: Params = None,
         *,
         row_type: None = None,
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> Row | None: ...
 
     @overload
@@ -242,7 +244,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         params: Params = None,
         *,
         row_type: type[T],
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> T | None: ...
 
     def query_one[T](
@@ -251,7 +253,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         params: Params = None,
         *,
         row_type: type[T] | None = None,
-        **options: Unpack[core.QueryOptions],
+        **options: Unpack[_options.QueryOptions],
     ) -> Row | T | None:
         """Run a query and return its first row, or ``None`` if there is none.
 
@@ -268,7 +270,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         return row if row is None or row_type is None else row.as_type(row_type)
 
     def query_value(
-        self, sql: str, params: Params = None, **options: Unpack[core.QueryOptions]
+        self, sql: str, params: Params = None, **options: Unpack[_options.QueryOptions]
     ) -> Any:
         """Run a query and return the first column of its first row, or ``None`` without a row.
 
@@ -283,7 +285,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         return None if row is None else row[0]
 
     def query_stream(
-        self, sql: str, params: Params = None, **options: Unpack[core.ReadOptions]
+        self, sql: str, params: Params = None, **options: Unpack[_options.ReadOptions]
     ) -> RowStream:
         """Stream a result of any size from one snapshot, in bounded memory.
 
@@ -326,7 +328,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
 
         return start()
 
-    def transaction(self, **options: Unpack[core.TransactionOptions]) -> Transaction:
+    def transaction(self, **options: Unpack[_options.TransactionOptions]) -> Transaction:
         """Begin an interactive transaction. It holds no resources before its first statement.
 
         The ``with`` block commits at its end, or rolls back on an exception. By default
@@ -357,7 +359,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         work: Callable[[Transaction], T],
         *,
         retries: int = 10,
-        **options: Unpack[core.TransactionOptions],
+        **options: Unpack[_options.TransactionOptions],
     ) -> T:
         """Run ``work(tx)`` in a transaction, commit, and return its result.
 
@@ -390,7 +392,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
                 if not attempts.prepare_retry(native).wait():
                     raise
 
-    def session(self, **options: Unpack[core.SessionOptions]) -> Session:
+    def session(self, **options: Unpack[_options.SessionOptions]) -> Session:
         """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
 
         Examples:
@@ -444,7 +446,7 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
         path: Path | SupportsWrite[bytes],
         *,
         progress: Callable[[BackupProgress], object] | None = None,
-        **options: Unpack[core.BackupOptions],
+        **options: Unpack[_options.BackupOptions],
     ) -> BackupSummary:
         """Write an online backup of this database.
 

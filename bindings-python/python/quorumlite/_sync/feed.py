@@ -5,10 +5,11 @@ from collections.abc import Sequence
 from typing import Self, final
 
 from .. import _quorumlite
-from .._changes import Commit, Webhook, make_commit
+from .._changes import Commit, make_commit
 from .._handle import Handle
 from .._idle import wait_ready
 from .._quorumlite import NativeFeed, NativeNode
+lazy from .._webhook import Webhook
 
 
 @final
