@@ -151,7 +151,9 @@ impl Leadership {
     fn since_own_majority(&self) -> Duration {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        if metrics.membership_config.voter_ids().eq([self.raft.node_id.clone()]) {
+        let voter_sets = metrics.membership_config.membership().get_joint_config();
+        let is_only_voter = |voters: &BTreeSet<NodeId>| voters.iter().eq([&self.raft.node_id]);
+        if !voter_sets.is_empty() && voter_sets.iter().all(is_only_voter) {
             return Duration::ZERO;
         }
         if let Some(acknowledged) = metrics.last_quorum_acked {
@@ -545,7 +547,7 @@ impl LeaderWatch {
     fn new(raft: &Raft, contacts: watch::Receiver<Option<Instant>>) -> LeaderWatch {
         let mut watch = LeaderWatch { metrics: raft.server_changes(), contacts };
         // A cloned receiver would report old values as changes.
-        watch.metrics.borrow_and_update();
+        drop(watch.metrics.borrow_and_update());
         watch.contacts.mark_unchanged();
         watch
     }

@@ -133,6 +133,13 @@ impl RaftMembership {
         self.members().into_iter().filter(|m| m.node_id != self.raft.node_id.as_str())
     }
 
+    /// Whether there are any [others](RaftMembership::others). This copies nothing.
+    pub fn has_others(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.nodes().any(|(id, _)| *id != self.raft.node_id)
+    }
+
     /// The addresses of the other members: now, and after each possible change until Raft stops.
     pub fn watch_other_addresses(&self) -> BoxStream<'static, Vec<String>> {
         let state = (self.raft.server_changes(), self.raft.node_id.clone(), true);

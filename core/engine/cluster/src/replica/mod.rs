@@ -234,7 +234,7 @@ impl Replica {
 
     /// Whether no other node has this node's data.
     pub(crate) fn has_only_copy(&self) -> bool {
-        !self.is_dial_out() && self.consensus.membership.others().next().is_none()
+        !self.is_dial_out() && !self.consensus.membership.has_others()
     }
 
     /// An error if this node is quarantined, and has no other member to repair itself from.
