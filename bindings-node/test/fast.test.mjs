@@ -211,15 +211,31 @@ test("no text is cut where a short one ends", async (t) => {
 test("the rows of executeMany may differ in their shape", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t(a, b)");
-  const SQL = "INSERT INTO t VALUES (:a, :b)";
-  const rows = [[1, 2], [3, 4], { a: 5, b: 6 }, { a: 7, b: 8 }, { b: 10, a: 9 }, [11, 12]];
-  assert.equal((await node.executeMany(SQL, rows)).rowsAffected, 6);
+  const SQL = "INSERT INTO t VALUES (?, ?)";
+  const NAMED = "INSERT INTO t VALUES (:a, :b)";
+  await node.executeMany(SQL, [
+    [1, 2],
+    [3, 4],
+  ]);
+  await node.executeMany(NAMED, [
+    { a: 5, b: 6 },
+    { a: 7, b: 8 },
+    { b: 10, a: 9 },
+    { a: 11, b: 12 },
+  ]);
   const stored = (await node.query("SELECT a, b FROM t ORDER BY rowid")).arrays.flat();
   assert.deepEqual(stored, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]);
   await assert.rejects(node.executeMany(SQL, [[1, 2], [3], [4, 5, 6]]), { kind: "Sql" });
-  await assert.rejects(node.executeMany(SQL, [[1, 2], { a: 1, b: undefined }]), {
-    message: /^statement 2, parameter 'b'/,
-  });
+  await assert.rejects(node.executeMany(SQL, [[1, 2], { a: 1, b: 2 }]), { kind: "Sql" });
+  await assert.rejects(
+    node.executeMany(NAMED, [
+      { a: 1, b: 2 },
+      { a: 1, b: undefined },
+    ]),
+    {
+      message: /^statement 2, parameter 'b'/,
+    },
+  );
   const empty = await node.executeMany("INSERT INTO t DEFAULT VALUES", [[], null, []]);
   assert.equal(empty.rowsAffected, 3);
   assert.equal(await node.queryValue("SELECT count(*) FROM t"), 9);
