@@ -213,8 +213,12 @@ fn the_wal_starts_again_only_after_syncs_of_all_files_and_of_its_new_header() {
     let history = History::generate(6, 512, 3);
     let root = new_root();
     let watch = Watch::new(root.path());
-    let mut writer = history.create(&paths(root.path()), 2);
+    let mut writer = history.create(&paths(root.path()), 1);
     writer.sync().unwrap();
+    watch.arm(Fault::Io(usize::MAX));
+    writer.sync().unwrap();
+    assert_eq!(watch.counts().1, 0, "the WAL has not changed");
+    history.advance(&mut writer, 2).unwrap();
     watch.arm(Fault::Io(usize::MAX));
     assert!(writer.checkpoint().unwrap());
     assert_eq!(watch.counts().1, 3, "the WAL, the database and the checksums");
