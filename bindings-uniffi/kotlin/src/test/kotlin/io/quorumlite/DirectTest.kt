@@ -13,7 +13,7 @@ import org.junit.jupiter.api.Assertions.assertTrue
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.io.TempDir
 
-private const val NUMBERS = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c"
+private const val ALL_NUMBERS = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c"
 
 internal class DirectTest {
     @Test
@@ -44,7 +44,7 @@ internal class DirectTest {
     @Test
     fun `a loop over a stream shares its thread`(@TempDir dir: Path) = test {
         standalone(dir) { node ->
-            launch(start = CoroutineStart.UNDISPATCHED) { node.queryStream(NUMBERS).collect { } }.cancelAndJoin()
+            launch(start = CoroutineStart.UNDISPATCHED) { node.queryStream(ALL_NUMBERS).collect { } }.cancelAndJoin()
             assertEquals(1, node.query("SELECT 1").size)
         }
     }
@@ -52,8 +52,8 @@ internal class DirectTest {
     @Test
     fun `a query for one row stops there`(@TempDir dir: Path) = test {
         standalone(dir) { node ->
-            assertEquals(1L, node.queryValue<Long>(NUMBERS))
-            assertEquals(1L, node.transaction<Long?>(readOnly = true) { it.queryOne(NUMBERS)?.long(0) })
+            assertEquals(1L, node.queryValue<Long>(ALL_NUMBERS))
+            assertEquals(1L, node.transaction<Long?>(readOnly = true) { it.queryOne(ALL_NUMBERS)?.long(0) })
         }
     }
 
