@@ -26,6 +26,7 @@ use quorumlite_pages::{ExclusiveLock, FILES_DATABASE, OFFER_TIME, check_name};
 use quorumlite_sqlite::with_stack;
 use quorumlite_system::Fence;
 use quorumlite_system::proto::Receipts;
+use tokio::sync::Notify;
 
 use super::Links;
 use super::instance::INSTANCE_TIMEOUT;
@@ -47,8 +48,7 @@ pub(super) struct LinkServer {
     /// timeout.
     lock_deadline: Option<Instant>,
     pub(super) lock: Option<Ticket>,
-    /// The ticket to which the lock is offered, and until when.
-    offer: Option<(Ticket, Instant)>,
+    offer: Option<Offer>,
     /// The outcome of the last pending commit that came with the lock.
     predecessor: Option<Outcome>,
     /// The outcome of the holder's last chunk, which goes into the log while the connection encodes
@@ -62,6 +62,14 @@ pub(super) struct LinkServer {
     runner: Option<Supervise>,
     /// The thread that uses the connection, if it is in this process.
     pub(super) thread: Option<ThreadId>,
+}
+
+/// The lock that the connection may take without a request.
+struct Offer {
+    ticket: Ticket,
+    deadline: Instant,
+    /// Another user of the lock has ended it.
+    ended: Arc<Notify>,
 }
 
 impl LinkServer {
@@ -138,21 +146,30 @@ impl LinkServer {
         // Read first, so that the fence and the version are at least as recent.
         let applied = *consensus.apply.applied().borrow();
         consensus.system_database().leases().check_fence(fence).ok()?;
-        let (ticket, grant) = Ticket::offer(&node.locks, self.user.as_ref()?.name(), version)?;
-        self.offer = Some((ticket, env::now() + OFFER_TIME));
+        let ended = Arc::<Notify>::default();
+        let name = self.user.as_ref()?.name();
+        let (ticket, grant) = Ticket::offer(&node.locks, name, version, ended.clone())?;
+        self.offer = Some(Offer { ticket, deadline: env::now() + OFFER_TIME, ended });
         // Even a commit without pages waits for the files before it.
         let checked_index = (!node.files.folders.has_replicator()).then_some(applied);
         Some(Reply { grant: Some(grant), checked_index, ..Reply::default() })
     }
 
-    /// When [`LinkServer::end_offer`] is due, if there is an offer.
-    pub(super) fn offer_deadline(&self) -> Option<Instant> {
-        self.offer.as_ref().map(|(_, deadline)| *deadline)
+    pub(super) fn has_offer(&self) -> bool {
+        self.offer.is_some()
+    }
+
+    /// Waits until there is no offer any more. Cancel safe.
+    pub(super) async fn outlast_offer(&mut self) {
+        if let Some(Offer { deadline, ended, .. }) = &self.offer {
+            _ = env::timeout_at(*deadline, ended.notified()).await;
+            self.end_offer();
+        }
     }
 
     /// If the connection has taken the offer, it has an ordinary lock from now on.
-    pub(super) fn end_offer(&mut self) {
-        if let Some((ticket, _)) = self.offer.take()
+    fn end_offer(&mut self) {
+        if let Some(Offer { ticket, .. }) = self.offer.take()
             && ticket.is_holder()
         {
             self.lock = Some(ticket);

@@ -69,7 +69,7 @@ pub(crate) fn serve(
         loop {
             // The last request may have been the commit of an offered lock.
             open_write = open_write.or(open_offer.take());
-            open_offer = server.offer_deadline().map(|_| OpenWrite::new(node.replica.store()));
+            open_offer = server.has_offer().then(|| OpenWrite::new(node.replica.store()));
             let has_lock = server.lock.is_some();
             if has_lock && open_write.is_none() {
                 open_write = Some(OpenWrite::new(node.replica.store()));
@@ -84,11 +84,8 @@ pub(crate) fn serve(
                 node.stop.run_until_cancelled(channel.receive()).await.flatten()
             });
             let watch = async {
-                if let Some(deadline) = server.offer_deadline() {
-                    env::sleep_until(deadline).await;
-                    server.end_offer();
-                    open_offer.take_if(|_| server.lock.is_none());
-                }
+                server.outlast_offer().await;
+                open_offer.take_if(|_| server.lock.is_none());
                 find_stopped(&node, &stopped, server.lock.as_ref()).await
             };
             let request = tokio::select! {

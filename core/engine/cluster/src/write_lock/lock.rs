@@ -22,8 +22,8 @@ pub(super) const TIME_SLICE: Duration = Duration::from_millis(20);
 
 pub(crate) struct Lock {
     pub(super) holder: Option<Holder>,
-    /// The number of the ticket to which the free lock is offered. Its connection may have taken it.
-    pub(super) offer: Option<u64>,
+    /// Its connection may have taken the lock.
+    pub(super) offer: Option<Offer>,
     /// By the number of their ticket.
     pub(super) waiters: BTreeMap<u64, Waiter>,
     /// When the lock or the database last made progress.
@@ -46,6 +46,11 @@ pub(super) struct Holder {
     pub(super) thread: Option<ThreadId>,
     /// It waits for the node, and not the other way round.
     pub(super) is_committing: bool,
+}
+
+pub(super) struct Offer {
+    pub(super) ticket: u64,
+    pub(super) ended: Arc<Notify>,
 }
 
 pub(super) struct Waiter {

@@ -25,7 +25,7 @@ use quorumlite_pages::store::Store;
 use quorumlite_pages::{OFFER_TIME, OfferState};
 use tokio::sync::Notify;
 
-use super::lock::{Holder, Lock, STALL_TIME, TIME_SLICE, WriteLease};
+use super::lock::{Holder, Lock, Offer, STALL_TIME, TIME_SLICE, WriteLease};
 use super::lock_delays::LockDelays;
 use crate::proto::LeaseStatus;
 
@@ -107,21 +107,21 @@ impl Locks {
         all
     }
 
-    /// Offers `lock` to the ticket `number`, if a writer could begin at once and nobody waits. Returns
-    /// whether it did.
-    pub(super) fn offer(&self, lock: &mut Lock, number: u64) -> bool {
+    /// Makes `offer`, if a writer could begin at once and nobody waits. Returns whether it did.
+    pub(super) fn offer(&self, lock: &mut Lock, offer: Offer) -> bool {
         let is_offered = lock.is_idle()
             && lock.pending.changes().next().is_none()
             && (!self.needs_lease || lock.keeps_lease_for(2 * OFFER_TIME))
             && !self.is_closing.load(Ordering::Relaxed)
-            && self.store.memory().lock_slot(number).add_offer();
-        lock.offer = is_offered.then_some(number);
+            && self.store.memory().lock_slot(offer.ticket).add_offer();
+        lock.offer = is_offered.then_some(offer);
         is_offered
     }
 
     /// Makes the connection that has taken the offer of `lock` its holder, or else withdraws that.
     fn end_offer(&self, lock: &mut Lock) {
-        let Some(ticket) = lock.offer.take() else { return };
+        let Some(Offer { ticket, ended }) = lock.offer.take() else { return };
+        ended.notify_one();
         let early = match self.store.memory().lock_slot(ticket).end_offer() {
             None | Some(OfferState::Open) => return,
             Some(OfferState::Early) => ticket,
@@ -134,8 +134,8 @@ impl Locks {
 
     /// For how long `lock` is known to have had its holder. This changes no shared memory.
     fn held_for(&self, lock: &Lock) -> Option<Duration> {
-        let Some(number) = lock.offer else { return Some(env::since(lock.holder?.since)) };
-        let state = self.store.memory().lock_slot(number).offer()?;
+        let Some(offer) = &lock.offer else { return Some(env::since(lock.holder?.since)) };
+        let state = self.store.memory().lock_slot(offer.ticket).offer()?;
         (state != OfferState::Open).then_some(Duration::ZERO)
     }
 

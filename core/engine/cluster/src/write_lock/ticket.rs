@@ -9,7 +9,7 @@ use quorumlite_base::env;
 use quorumlite_pages::proto::{Commit, Grant};
 use tokio::sync::Notify;
 
-use super::lock::{Lock, STALL_TIME, Waiter};
+use super::lock::{Lock, Offer, STALL_TIME, Waiter};
 use super::locks::Locks;
 use super::pending::Outcome;
 
@@ -111,8 +111,14 @@ impl Ticket {
     }
 
     /// Offers the lock of `name` to the connection that has made or confirmed `version`, if that is
-    /// still the last one. The ticket becomes the holder if the connection takes the offer.
-    pub(crate) fn offer(locks: &Arc<Locks>, name: &str, version: u64) -> Option<(Ticket, Grant)> {
+    /// still the last one. The ticket becomes the holder if the connection takes the offer. `ended` is
+    /// notified when that is decided.
+    pub(crate) fn offer(
+        locks: &Arc<Locks>,
+        name: &str,
+        version: u64,
+        ended: Arc<Notify>,
+    ) -> Option<(Ticket, Grant)> {
         let number = locks.next_number();
         let ticket = Ticket { locks: locks.clone(), name: name.to_owned(), number };
         let grant = locks.change(name, |lock| {
@@ -120,7 +126,8 @@ impl Ticket {
                 return None;
             }
             let grant = ticket.grant_in(lock, locks.store.memory().applied()).ok()?.grant;
-            (grant.head?.version == version && locks.offer(lock, number)).then_some(grant)
+            let offer = Offer { ticket: number, ended };
+            (grant.head?.version == version && locks.offer(lock, offer)).then_some(grant)
         })?;
         Some((ticket, Grant { early: number, ..grant }))
     }
@@ -305,16 +312,19 @@ mod tests {
         let memory = locks.store.memory();
         for state in [OfferState::Open, OfferState::Early, OfferState::Confirmed] {
             let is_taken = state != OfferState::Open;
-            let (ticket, grant) = Ticket::offer(&locks, "main", 0).unwrap();
+            let ended = Arc::<Notify>::default();
+            let (ticket, grant) = Ticket::offer(&locks, "main", 0, ended.clone()).unwrap();
             let slot = memory.lock_slot(grant.early);
             assert!(slot.change_offer(OfferState::Open, state));
             assert_eq!(locks.usage().held_for.is_some(), is_taken);
 
+            assert!(ended.notified().now_or_never().is_none());
             let other = Ticket::try_acquire(&locks, "main", false, None);
+            assert!(ended.notified().now_or_never().is_some());
             assert_eq!((ticket.is_holder(), other.is_some()), (is_taken, !is_taken));
             assert_eq!(slot.offer(), None);
             assert_eq!(slot.take_early_lock(), state == OfferState::Early);
-            assert!(Ticket::offer(&locks, "main", 0).is_none());
+            assert!(Ticket::offer(&locks, "main", 0, ended).is_none());
         }
         assert!(locks.all().is_empty());
     }
@@ -323,7 +333,10 @@ mod tests {
     fn an_offer_needs_the_last_version_and_the_lease() {
         for (version, needs_lease) in [(7, false), (0, true)] {
             let dir = tempfile::tempdir().unwrap();
-            assert!(Ticket::offer(&locks_in(&dir, needs_lease), "main", version).is_none());
+            assert!(
+                Ticket::offer(&locks_in(&dir, needs_lease), "main", version, Arc::default())
+                    .is_none()
+            );
         }
     }
 
