@@ -288,7 +288,8 @@ impl Queue {
         let answers = state.settle(items, ending);
         let expected = state.jobs.len() + answers.len();
         drop(state);
-        send_answers(answers);
+        // The answers to other nodes then leave from this thread.
+        env::run_woken(|| send_answers(answers));
         expected
     }
 
