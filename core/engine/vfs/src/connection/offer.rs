@@ -56,7 +56,10 @@ impl Connection {
     /// proves that the offer's head and fence are still current. The node would do the same.
     pub(super) fn confirm_with_offer(&mut self) -> bool {
         let (Some(offer), Some(files)) = (&self.offer, &self.files) else { return false };
-        let indexes = files.memory.read_lease.index().zip(offer.checked_index);
+        // A leader's own lease need not require what it has applied.
+        let required =
+            files.memory.read_lease.index().map(|index| index.max(files.memory.applied()));
+        let indexes = required.zip(offer.checked_index);
         let is_current = indexes.is_some_and(|(required, checked)| required <= checked)
             && offer.grant.head.is_some_and(|head| head.version == self.snapshot.state.version)
             && offer.fence == self.options.fence

@@ -150,7 +150,7 @@ impl Node {
         let index = server.store.applied() + 1;
         server.log.lock().unwrap().push(Vec::new());
         server.store.apply(&[], index);
-        server.store.memory().read_lease.require(index);
+        server.store.memory().set_applied(index);
     }
 
     pub(super) fn is_locked(&self) -> bool {
