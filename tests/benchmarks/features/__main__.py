@@ -13,9 +13,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import results
-import timing
 from dataset import SIZES, Dataset
 from interfaces import ROOT, Interface, all_interfaces
+from plan import FULL, Plan
 from results import Result
 from worker import WorkerError
 
@@ -33,8 +33,8 @@ def parse_options() -> tuple[argparse.Namespace, dict[str, Interface]]:
     add("--without", nargs="*", choices=names, default=[], metavar="INTERFACE")
     add("--features", nargs="+", help="such as point_read (all)")
     add("--sizes", nargs="+", choices=SIZES, default=list(SIZES))
-    add("--short", action="store_true", help="fewer and shorter rounds, for a first look")
-    add("--rounds", type=int, help=f"exactly this many ({timing.FULL.rounds}, or fewer if slow)")
+    add("--short", action="store_true", help="fewer rounds and colder caches, for a first look")
+    add("--rounds", type=int, help=f"exactly this many ({FULL.rounds}, or fewer if slow)")
     add("--json", type=Path, metavar="FILE", help="also write the results there")
     add("--compact", action="store_true", help="print the manual's table instead")
     add("--show", type=Path, metavar="FILE", help="print the results of an earlier --json")
@@ -68,9 +68,6 @@ def measure_all(
     options: argparse.Namespace, interfaces: dict[str, Interface]
 ) -> tuple[list[Result], list[str]]:
     """Return the results, and a line for each failure."""
-    effort = timing.SHORT if options.short else timing.FULL
-    if options.rounds:
-        effort = replace(effort, rounds=options.rounds, least_rounds=options.rounds)
     measured, failures = [], []
     options.dir.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=options.dir) as scratch:
@@ -78,7 +75,8 @@ def measure_all(
             dataset = Dataset(options.dir, Path(scratch), SIZES[size], options.tool)
             for name, interface in interfaces.items():
                 began = time.monotonic()
-                for feature, it in interface.measure(dataset, options.features, effort):
+                plan = Plan(name, size, options.features, options.short, options.rounds)
+                for feature, it in interface.measure(dataset, plan):
                     if isinstance(it, WorkerError):
                         failures.append(f"FAILED: {name}, {feature}, {size}: {it}")
                     else:

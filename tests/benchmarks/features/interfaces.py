@@ -1,13 +1,14 @@
 """Starts the worker of each interface, and runs its features. `make bench` builds the workers."""
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from dataset import Dataset
-from timing import SIDES, Effort, Timing, measure
+from plan import Plan
+from timing import SIDES, Timing, measure
 from worker import Command, Worker, WorkerError
 
 HERE = Path(__file__).resolve().parent
@@ -19,12 +20,8 @@ class Interface:
     command: Command
     # If there is one, the worker only knows SQLite. A second one then runs under this command.
     wrapper: Command = ()
-    # The seconds that a JIT compiler needs for each feature.
-    compiles: float = 0
 
-    def measure(
-        self, dataset: Dataset, wanted: Sequence[str] | None, effort: Effort
-    ) -> Iterator[tuple[str, Timing | WorkerError]]:
+    def measure(self, dataset: Dataset, plan: Plan) -> Iterator[tuple[str, Timing | WorkerError]]:
         """Yield each feature with its outcome. After a failure, a new worker continues."""
         tried: set[str] = set()
         while True:
@@ -33,9 +30,9 @@ class Interface:
                 with self._start(dataset) as workers:
                     offered, *_ = [worker.features() for worker in set(workers.values())]
                     for feature in offered:
-                        if feature not in tried and (wanted is None or feature in wanted):
+                        if feature not in tried and (effort := plan.effort(feature)):
                             tried.add(feature)
-                            yield feature, measure(workers, feature, effort, self.compiles)
+                            yield feature, measure(workers, feature, effort)
                     feature = None
                 return
             except WorkerError as error:
@@ -91,10 +88,10 @@ def all_interfaces(python: Path, tool: Path, target: Path) -> dict[str, Interfac
         "run": Interface(in_python("sqlite3"), wrapper=run),
         "sqlalchemy": Interface(in_python("sqlalchemy")),
         "django": Interface(in_python("django")),
-        "node": Interface(["node", HERE / "node/worker.mjs"], compiles=0.15),
-        "compat": Interface(["node", HERE / "node/worker.mjs", "compat"], compiles=0.15),
-        "kotlin": Interface([*java, "kotlin"], compiles=0.6),
-        "jdbc": Interface([*java, "jdbc"], compiles=0.6),
+        "node": Interface(["node", HERE / "node/worker.mjs"]),
+        "compat": Interface(["node", HERE / "node/worker.mjs", "compat"]),
+        "kotlin": Interface([*java, "kotlin"]),
+        "jdbc": Interface([*java, "jdbc"]),
         "swift": Interface([*swift, target / "swift/benchmarks/release/Worker"]),
         "rust": Interface([target / "release/quorumlite-bench", "blocking"]),
         "tokio": Interface([target / "release/quorumlite-bench", "async"]),

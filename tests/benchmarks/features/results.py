@@ -30,6 +30,10 @@ TARGETS = {
 }
 
 
+def target_of(interface: str, feature: str, size: str) -> float | None:
+    return TARGETS.get((interface, feature)) if size == "large" else None
+
+
 @dataclass(frozen=True)
 class Result:
     interface: str
@@ -39,7 +43,7 @@ class Result:
 
     def verdict(self) -> str:
         ratio = round(self.timing.ratio, 2)
-        if self.size == "large" and (target := TARGETS.get((self.interface, self.feature))):
+        if target := target_of(self.interface, self.feature, self.size):
             return f"≤ {target:g}: {'met' if ratio <= target else 'MISSED'}"
         return f"above {LIMIT:g}" if ratio > LIMIT else ""
 

@@ -7,8 +7,9 @@ import pytest
 import results
 from dataset import SIZES, Dataset
 from interfaces import Interface
+from plan import Plan
 from results import Result
-from timing import SHORT, Timing
+from timing import Timing
 from worker import WorkerError
 
 WORKER = """
@@ -30,7 +31,9 @@ def dataset(tmp_path: Path) -> Dataset:
 
 def outcomes(dataset: Dataset, *command: str) -> dict[str, Timing | WorkerError]:
     # With a wrapper, the workers need no node.
-    return dict(Interface(command, wrapper=["env"]).measure(dataset, None, SHORT))
+    return dict(
+        Interface(command, wrapper=["env"]).measure(dataset, Plan("python", "small", is_short=True))
+    )
 
 
 def test_a_failure_hides_no_other_feature(dataset: Dataset) -> None:

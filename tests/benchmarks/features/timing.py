@@ -1,7 +1,6 @@
 """Times one feature on both sides, in turns."""
 
 import random
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from statistics import median
@@ -11,22 +10,20 @@ from worker import Worker, WorkerError
 SIDES = "sqlite", "quorumlite"
 # Keeps `SEED + i * 7919` within 31 bits.
 MAX_COUNT = 200_000
-# The first read fills the caches. The first write continues until SQLite reuses its WAL, because
-# appending to that file would make its syncs look slower. Both run code that the others share.
-LONG_WARM_UP = "point_read", "write"
+# An operation that takes this many seconds on both sides together needs no warm-up.
+SLOW = 0.5
 
 
 @dataclass(frozen=True)
 class Effort:
     rounds: int
-    # Slow features stop early, but not before this many rounds.
-    least_rounds: int
     # The seconds of the slower side in one round.
     round_time: float
-
-
-FULL = Effort(rounds=9, least_rounds=3, round_time=0.02)
-SHORT = Effort(rounds=3, least_rounds=1, round_time=0.012)
+    # After this many seconds of rounds, a feature stops if it has had `least_rounds`.
+    time_limit: float
+    least_rounds: int = 1
+    # The least seconds before the first round.
+    warm_up: float = 0
 
 
 @dataclass(frozen=True)
@@ -52,32 +49,27 @@ def take_turns(
     return seconds["sqlite"] / count, seconds["quorumlite"] / count
 
 
-def warm_up(workers: Mapping[str, Worker], feature: str, round_time: float, least: float) -> int:
-    """Run the feature for `least` seconds or more, and return the count that fills a round."""
-    # The first operation may be slow only because it is cold, so it sets the count only if it is
-    # too slow to repeat.
-    count, spent = 1, sum(take_turns(workers, feature, 1))
-    if spent > least + 0.5:
-        return count
+def warm_up(workers: Mapping[str, Worker], feature: str, effort: Effort) -> int:
+    """Return the count that fills a round."""
+    count, spent = 1, 0.0
     while True:
         times = take_turns(workers, feature, count)
         spent += sum(times) * count
-        fitting = max(1, min(MAX_COUNT, int(round_time / max(*times, 1e-9))))
-        if fitting <= 2 * count and spent >= least:
+        fitting = max(1, min(MAX_COUNT, int(effort.round_time / max(*times, 1e-9))))
+        if fitting <= 2 * count and spent >= effort.warm_up:
             return fitting
         count = min(fitting, 20 * count)
 
 
-def measure(workers: Mapping[str, Worker], feature: str, effort: Effort, compiles: float) -> Timing:
-    """`compiles` is the warm-up in seconds that the language's JIT compiler needs."""
-    least = 0.5 + 3 * compiles if feature in LONG_WARM_UP else compiles
-    count = warm_up(workers, feature, effort.round_time, least)
-    deadline = time.monotonic() + 4 * effort.rounds * effort.round_time
-    rounds: list[tuple[float, float]] = []
-    for number in range(effort.rounds):
-        if number >= effort.least_rounds and time.monotonic() > deadline:
+def measure(workers: Mapping[str, Worker], feature: str, effort: Effort) -> Timing:
+    # Unless the first operation is slow, much of its time may be due to cold code and caches.
+    first = take_turns(workers, feature, 1)
+    is_slow = sum(first) > SLOW + effort.warm_up
+    count, rounds = (1, [first]) if is_slow else (warm_up(workers, feature, effort), [])
+    while len(rounds) < effort.rounds:
+        if len(rounds) >= effort.least_rounds and count * sum(map(sum, rounds)) > effort.time_limit:
             break
-        rounds.append(take_turns(workers, feature, count, swapped=number % 2 == 0))
+        rounds.append(take_turns(workers, feature, count, swapped=len(rounds) % 2 == 1))
     theirs, ours = zip(*rounds, strict=True)
     ratios = [quorumlite / sqlite for sqlite, quorumlite in rounds]
     return Timing(median(theirs), median(ours), median(ratios), min(ratios), max(ratios))
