@@ -70,6 +70,8 @@ pub struct Consensus {
     pub leadership: Leadership,
     pub membership: RaftMembership,
     pub space: SpaceCheck,
+    /// [`Options::max_log_bytes`], or less on a small disk.
+    pub max_log_bytes: u64,
     pub reads: ReadIndex,
     pub read_leases: Arc<ReadLeases>,
     pub waiting_members: Arc<WaitingMembers>,
@@ -219,6 +221,7 @@ impl Consensus {
             service.admit();
         }
         Ok(Consensus {
+            max_log_bytes,
             leadership: Leadership {
                 raft: raft.clone(),
                 client,

@@ -16,7 +16,7 @@ use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env::{self, InjectedBug, blocking};
 use quorumlite_base::error::{ConflictCause, Error, Result};
 use quorumlite_consensus::{Commit, Growth, not_ready};
-use quorumlite_pages::proto::{Change, Condition, State};
+use quorumlite_pages::proto::{CHUNK_BYTES, Change, Condition, State};
 use quorumlite_system::leases::FENCED_LOCKS;
 use quorumlite_system::proto::{Commits, FeedRecords, Receipt, Receipts};
 use quorumlite_system::{Lookup, Lookups, feeds};
@@ -162,9 +162,7 @@ impl Decider {
         if request.changes.is_empty() && has_only_changes(&request) {
             return Ok(Decision::Unchanged);
         }
-        if is_chunk {
-            // The log keeps all chunks of a commit until that is in the files, so they are worth
-            // the time.
+        if first.as_ref().is_some_and(|first| first.is_chunk && self.is_worth_compressing(first)) {
             let chunks = request.changes.into_iter().map(Change::compressed);
             request.changes = blocking(move || Ok(chunks.collect())).await?;
         }
@@ -173,6 +171,17 @@ impl Decider {
             return Ok(Decision::Refused(conflict()));
         }
         self.append_commits(request, records, term, growth).await.map(Decision::Appended)
+    }
+
+    /// Compressing takes longer than writing to a fast disk. It pays on a network, and where space
+    /// matters, because the log keeps all chunks of a commit until that is in the files.
+    fn is_worth_compressing(&self, chunk: &Change) -> bool {
+        let consensus = &self.replica.consensus;
+        let usual_log_bytes = consensus.max_log_bytes.saturating_mul(2);
+        let has_room = |free: u64| free / 8 > usual_log_bytes;
+        self.replica.server.is_some()
+            || u64::from(chunk.chunks) * CHUNK_BYTES as u64 >= usual_log_bytes
+            || !consensus.space.free_bytes(consensus.system_database()).is_some_and(has_room)
     }
 
     /// The token that the feeds of `database` name for the commits with these `receipts`. A commit
