@@ -92,6 +92,14 @@ def copy_to_disk(source: str | Path, target: str | Path) -> None:
         os.fsync(file.fileno())
 
 
+def read_into_memory(folder: Path) -> None:
+    """Put the databases into the kernel's cache, or one side might be timed with disk reads."""
+    for path in folder.rglob("*.db"):
+        with path.open("rb") as file:
+            while file.read(1 << 20):
+                pass
+
+
 class Dataset:
     """The data of one size. The node is not cached, because its files depend on the build."""
 

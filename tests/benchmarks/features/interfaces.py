@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from dataset import Dataset
+from dataset import Dataset, read_into_memory
 from plan import Plan
 from timing import SIDES, Timing, measure
 from worker import Command, Worker, WorkerError
@@ -29,6 +29,8 @@ class Interface:
             try:
                 with self._start(dataset) as workers:
                     offered, *_ = [worker.features() for worker in set(workers.values())]
+                    for worker in set(workers.values()):
+                        read_into_memory(worker.folder)
                     for feature in offered:
                         if feature not in tried and (effort := plan.effort(feature)):
                             tried.add(feature)

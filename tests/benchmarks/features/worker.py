@@ -35,7 +35,7 @@ class Worker:
         environment = dict(os.environ)
         # Or each new Python process would compile the package again.
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
-        self.log = folder / "worker.log"
+        self.folder, self.log = folder, folder / "worker.log"
         try:
             with self.log.open("wb") as log:
                 self.process = subprocess.Popen(
