@@ -62,7 +62,7 @@ bench-worker-jvm:
 
 bench-worker-swift:
 	$(SWIFT)/generate.sh $(SWIFT)/Generated $$(rustc --print host-tuple) $(TARGET)/release/libquorumlite_uniffi.a
-	$(SWIFT_RUN) swift build -c release --package-path $(FEATURES)/swift --scratch-path $(TARGET)/swift/benchmarks
+	$(SWIFT_RUN) swift build -c release --package-path $(FEATURES)/swift-worker --scratch-path $(TARGET)/swift/benchmarks
 
 # ---- Other benchmarks
 

@@ -2,6 +2,7 @@
 
 import PackageDescription
 
+// SwiftPM identifies a package by the name of its folder, which must differ from the library's.
 let package = Package(
     name: "Worker",
     platforms: [.macOS(.v13)],
