@@ -370,6 +370,22 @@ impl Mount {
         )
     }
 
+    /// The mount that [`Mount::find`] returns. Without the name, the cheapest test can come first.
+    pub(crate) fn containing(path: &Path) -> Option<Arc<Mount>> {
+        let _no_fork = ForkGuard::new();
+        let contains = |mount: &Arc<Mount>| {
+            mount.others.read().contains_key(path)
+                || mount.places.direct_name_of(path).is_some()
+                || mount.linked.read().contains_key(path)
+        };
+        MOUNTS
+            .read()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .filter(|mount| mount.is_open())
+            .find(contains)
+    }
+
     /// The shared memory of the node that has sent `opened`, and to a guest has `lent` the file.
     pub(crate) fn memory(&self, opened: &Opened, lent: Option<&File>) -> Result<Arc<SharedMemory>> {
         let known = self.cache.get().lock().memory.clone();

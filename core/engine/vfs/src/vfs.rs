@@ -277,7 +277,7 @@ unsafe fn mount_of_private(name: *const c_char) -> Option<Arc<Mount>> {
     if let Ok(Some(mount)) = LAST.try_with(|last| known(&last.borrow())) {
         return Some(mount);
     }
-    let (mount, _) = Mount::find(path_of(path)?)?;
+    let mount = Mount::containing(path_of(path)?)?;
     _ = LAST.try_with(|last| last.replace((path.to_vec(), Arc::downgrade(&mount))));
     Some(mount)
 }
