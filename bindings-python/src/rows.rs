@@ -122,7 +122,7 @@ impl Rows {
         Self::shared(Arc::new(rows))
     }
 
-    fn shared(rows: Arc<quorumlite::Rows>) -> Self {
+    pub(crate) fn shared(rows: Arc<quorumlite::Rows>) -> Self {
         let columns = Arc::new(Columns::new(rows.columns().clone()));
         Rows { rows, columns }
     }

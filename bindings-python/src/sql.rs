@@ -33,7 +33,9 @@ impl From<Executed> for Written {
     fn from(executed: Executed) -> Self {
         match executed {
             Executed::Committed(result) => Written::Committed(rows::Result::new(result)),
-            Executed::InTransaction(result) => Written::InTransaction(TransactionResult(result)),
+            Executed::InTransaction(result) => {
+                Written::InTransaction(TransactionResult::new(result))
+            }
         }
     }
 }

@@ -1,6 +1,8 @@
 //! [`NativeTransaction`], [`NativeAttempts`] and [`TransactionResult`]: the core's transactions, behind the same
 //! checks as a node.
 
+use std::sync::Arc;
+
 use pyo3::prelude::*;
 use quorumlite::{Attempts, Transaction};
 use quorumlite_ffi::SqlHandle;
@@ -124,32 +126,44 @@ impl NativeAttempts {
 /// The result of a statement in a transaction or session. In an optimistic transaction, reading a
 /// counter before the commit can cause a conflict.
 #[pyclass(frozen, module = "quorumlite")]
-pub(crate) struct TransactionResult(pub(crate) quorumlite::TransactionResult);
+pub(crate) struct TransactionResult {
+    counters: quorumlite::TransactionResult,
+    /// `None` without columns, which saves most writes an allocation.
+    rows: Option<Arc<quorumlite::Rows>>,
+}
+
+impl TransactionResult {
+    pub(crate) fn new(mut result: quorumlite::TransactionResult) -> Self {
+        let has_columns = !result.rows().columns().is_empty();
+        let rows = has_columns.then(|| Arc::new(result.take_rows()));
+        TransactionResult { counters: result, rows }
+    }
+}
 
 #[pymethods]
 impl TransactionResult {
     /// The number of rows that the statement itself inserted, updated or deleted.
     #[getter]
     fn rows_affected(&self) -> u64 {
-        self.0.rows_affected()
+        self.counters.rows_affected()
     }
 
     /// The rowid of the last row that the statement inserted, or 0.
     #[getter]
     fn last_insert_rowid(&self) -> i64 {
-        self.0.last_insert_rowid()
+        self.counters.last_insert_rowid()
     }
 
     /// The ID of the statement's transaction in the outbox, once the option ``offline_writes`` has
     /// committed it there. The cluster has not confirmed it then.
     #[getter]
     fn outbox_id(&self) -> Option<u64> {
-        self.0.outbox_id()
+        self.counters.outbox_id()
     }
 
     /// The rows of a query or a RETURNING clause.
     #[getter]
     fn rows(&self) -> Rows {
-        Rows::new(self.0.rows().clone())
+        Rows::shared(self.rows.clone().unwrap_or_default())
     }
 }
