@@ -163,7 +163,8 @@ class AsyncDatabase(AsyncSqlHandle[NativeNode], AsyncFeedMethods, AsyncDatabaseV
             >>> write.done
             True
         """
-        return AsyncQueuedWrite._wrap(await run(self._native.enqueue, sql, params, options))
+        write = await run(self._native.enqueue, sql, params, options, quick=True)
+        return AsyncQueuedWrite._wrap(write)
 
     @property
     def outbox(self) -> AsyncOutbox:

@@ -21,7 +21,7 @@ class AsyncQueuedWrite(Handle[NativeQueuedWrite]):
         Raises:
             Error: As for ``Database.execute``, except that the write is retried without a timeout.
         """
-        return await run(self._native.wait)
+        return await run(self._native.wait, quick=True)
 
     if IS_ASYNC:
 

@@ -162,7 +162,8 @@ class Database(SqlHandle[NativeNode], FeedMethods, DatabaseVerbs):
             >>> write.done
             True
         """
-        return QueuedWrite._wrap(self._native.enqueue(sql, params, options).wait())
+        write = self._native.enqueue(sql, params, options).wait()
+        return QueuedWrite._wrap(write)
 
     @property
     def outbox(self) -> Outbox:
