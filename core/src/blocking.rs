@@ -17,6 +17,7 @@
 //! write lock have their timeouts. Do not use or drop a [`Connection`] in asynchronous code.
 
 use std::cell::RefCell;
+use std::pin::pin;
 use std::sync::Arc;
 
 use quorumlite_base::env::runtime::{Runtime, runtime};
@@ -67,7 +68,8 @@ impl Connection {
 
     /// Runs any call of the asynchronous API, such as `db.wait(db.node().migrate(migrations))`.
     pub fn wait<T>(&self, call: impl Future<Output = T>) -> T {
-        wait(&self.host.runtime, call)
+        // Otherwise each layer below would copy the future.
+        wait(&self.host.runtime, pin!(call))
     }
 
     /// Connects to another database of the node, as [`Node::database`] does.

@@ -329,10 +329,11 @@ impl Connection {
         if !self.in_transaction() {
             return Ok(());
         }
-        let roll_back =
-            |this: &mut Connection| this.sqlite.prepare_cached("ROLLBACK")?.raw_execute();
-        let (result, cause) = capture_error(|| self.trusted(roll_back).map(drop));
-        cause.map_or(result.map_err(convert), Err)
+        let roll_back = |this: &mut Connection| {
+            this.with_prepared("ROLLBACK", |_, prepared| prepared.step(false).map(drop))
+        };
+        let (result, cause) = capture_error(|| self.trusted(roll_back));
+        cause.map_or(result, Err)
     }
 
     /// The rusqlite connection, for work within `limits` that the other methods cannot do.
