@@ -92,6 +92,23 @@ fn many_rows_of_one_statement_have_their_own_results_and_errors() {
 }
 
 #[test]
+fn the_literals_of_a_session_are_stored_in_every_kind_of_transaction() {
+    let (_dir, db) = open();
+    let session = db.session(SessionOptions::default()).unwrap();
+    for (id, begin) in [(1, "SELECT 1"), (2, "BEGIN"), (3, "BEGIN CONCURRENT")] {
+        session.execute(begin, ()).unwrap();
+        let insert = format!("INSERT INTO t VALUES ({id}, -{id}.5);");
+        let extra = session.execute(&insert, params![1, 2]).unwrap_err();
+        assert_eq!(extra.code(), ErrorCode::SqlParameters);
+        assert_eq!(session.execute(&insert, ()).unwrap().last_insert_rowid(), id);
+        if id > 1 {
+            session.execute("COMMIT", ()).unwrap();
+        }
+    }
+    assert_eq!(db.query_value("SELECT sum(v) FROM t", ()).unwrap(), Some(-7.5));
+}
+
+#[test]
 fn each_transaction_of_a_session_has_its_timeouts() {
     let (_dir, db) = open();
     let idle_timeout = Duration::from_millis(50);

@@ -11,7 +11,7 @@ use quorumlite_base::error::{ErrorCode, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::{
-    Aggregate, Limits, Scope, StatementInfo, is_query, reads_connection_state,
+    Aggregate, Limits, Scope, StatementInfo, is_query, reads_connection_state, try_with_parameters,
 };
 
 use super::options::SessionOptions;
@@ -100,7 +100,10 @@ impl Session {
 
     async fn run(&self, statement: Statement, streams: bool) -> Result<Streamed> {
         let trace = self.connection.node().trace(&statement.sql);
-        trace.finish(self.run_untraced(statement, streams).await)
+        // The rules for a device's statements, and its outbox, need the text as written.
+        let may_rewrite = statement.params.is_empty() && !self.connection.node().is_dial_out();
+        let rewritten = if may_rewrite { try_with_parameters(&statement.sql) } else { None };
+        trace.finish(self.run_untraced(rewritten.unwrap_or(statement), streams).await)
     }
 
     async fn run_untraced(&self, statement: Statement, streams: bool) -> Result<Streamed> {

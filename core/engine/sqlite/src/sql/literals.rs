@@ -17,10 +17,11 @@ enum Literal<'a> {
 /// A statement that does the same as `sql`. It has parameters if `sql` ends with the VALUES of one
 /// row, all of which are literals.
 pub fn with_parameters(sql: &str) -> Statement {
-    rewrite(sql).unwrap_or_else(|| sql.into())
+    try_with_parameters(sql).unwrap_or_else(|| sql.into())
 }
 
-fn rewrite(sql: &str) -> Option<Statement> {
+/// As [`with_parameters`], but `None` for any other statement.
+pub fn try_with_parameters(sql: &str) -> Option<Statement> {
     // A text with a NUL must reach the check that refuses it.
     if !begins_with(sql, &["INSERT", "REPLACE"]) || memchr::memchr(0, sql.as_bytes()).is_some() {
         return None;

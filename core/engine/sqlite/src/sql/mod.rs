@@ -11,7 +11,7 @@ mod table_names;
 
 pub use classify::*;
 pub(crate) use limited_change::LimitedChange;
-pub use literals::with_parameters;
+pub use literals::{try_with_parameters, with_parameters};
 pub use pragma::*;
 pub use quorumlite_base::sql::*;
 pub use script::*;
