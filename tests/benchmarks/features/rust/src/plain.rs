@@ -81,7 +81,8 @@ fn once(db: &mut Connection, feature: Feature, run: Run, i: i64) -> Result<i64> 
         }),
         Feature::Script => transaction(db, |tx| {
             let before = tx.total_changes();
-            tx.execute_batch(&workload.script)?;
+            // Given the whole script, rusqlite's time grows with the square of its length.
+            workload.script.lines().try_for_each(|line| tx.execute_batch(line))?;
             Ok((tx.total_changes() - before) as i64)
         }),
     }
