@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable
 from typing import Self
-lazy import warnings
+import warnings
 
 from .. import _generated as core
 from .. import _quorumlite

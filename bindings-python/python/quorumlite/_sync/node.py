@@ -1,9 +1,9 @@
 # @generated from _async/node.py by scripts/generate_sync.py.
 """``Node``: the entry point of the synchronous API."""
 
+import warnings
 from collections.abc import Callable, Iterator
 from typing import Self
-lazy import warnings
 
 from .. import _generated as core
 from .. import _quorumlite
