@@ -55,17 +55,16 @@ impl BufferedFile {
         Ok(())
     }
 
-    /// Fills `buffer`, which must end within the file.
+    /// Fills `buffer`, which must end within the file. It needs no free space, so a rollback works
+    /// on a full disk.
     pub(crate) fn read(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         let end = offset + buffer.len() as u64;
         let previous_end = std::mem::replace(&mut self.last_read_end, end);
         if offset < self.block_offset || end > self.block_end() {
             let is_sequential = (previous_end..=previous_end + MAX_GAP_BYTES).contains(&offset);
-            if !is_sequential || buffer.len() > BLOCK_BYTES || end > self.len {
-                if self.overlaps_block(offset, end) {
-                    self.flush()?;
-                }
-                return self.file.read_exact_at(buffer, offset);
+            let suits_block = is_sequential && buffer.len() <= BLOCK_BYTES && end <= self.len;
+            if !suits_block || self.flush().is_err() {
+                return self.read_around_block(offset, buffer);
             }
             self.read_block(offset)?;
         }
@@ -74,8 +73,24 @@ impl BufferedFile {
         Ok(())
     }
 
+    /// Takes from the block what that has, and the rest from the file.
+    fn read_around_block(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        let end = offset + buffer.len() as u64;
+        if !self.overlaps_block(offset, end) {
+            return self.file.read_exact_at(buffer, offset);
+        }
+        let shared_start = offset.max(self.block_offset);
+        let shared_end = end.min(self.block_end());
+        let (before, rest) = buffer.split_at_mut((shared_start - offset) as usize);
+        let (shared, after) = rest.split_at_mut((shared_end - shared_start) as usize);
+        let within = (shared_start - self.block_offset) as usize;
+        shared.copy_from_slice(&self.block[within..][..shared.len()]);
+        self.file.read_exact_at(before, offset)?;
+        self.file.read_exact_at(after, shared_end)
+    }
+
+    /// Replaces the block, which must be flushed.
     fn read_block(&mut self, offset: u64) -> io::Result<()> {
-        self.flush()?;
         self.block_offset = offset;
         self.block.resize((self.len - offset).min(BLOCK_BYTES as u64) as usize, 0);
         self.file.read_exact_at(&mut self.block, offset).inspect_err(|_| self.block.clear())
@@ -109,6 +124,19 @@ impl BufferedFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn it_can_be_read_while_nothing_can_be_written() {
+        let stored = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&stored, b"stored").unwrap();
+        let mut file = BufferedFile::new(File::open(&stored).unwrap(), 6);
+        file.write(6, b" and kept").unwrap();
+        let mut all = [0; 15];
+        file.read(0, &mut all[..3]).unwrap();
+        file.read(3, &mut all[3..]).unwrap();
+        assert_eq!(&all, b"stored and kept");
+        assert!(file.flush().is_err());
+    }
 
     #[test]
     fn it_has_what_was_written_in_any_order() {
