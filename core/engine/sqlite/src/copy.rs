@@ -196,17 +196,20 @@ impl Connection {
     /// Replaces the database with the private file `path` in one transaction, and returns the log
     /// index of that. Both must have the same page size.
     pub fn replace_with(mut self, path: &Path, limits: &Limits) -> Result<u64> {
-        let shape = Connection::open_private(path)?.shape_with_first_page(limits)?;
+        let shape = Connection::open_private(path)?.complete_file(limits)?;
         self.run("BEGIN IMMEDIATE", limits)?;
         self.call(limits, |this| this.native().replace_with(path, shape, &limits.cancel))?;
         Ok(self.native().index())
     }
 
-    /// The shape of a private database, which first gets a page if it has none.
-    fn shape_with_first_page(&mut self, limits: &Limits) -> Result<Shape> {
+    /// Makes the file of a private database hold all of it, with at least one page, and returns its
+    /// shape.
+    fn complete_file(&mut self, limits: &Limits) -> Result<Shape> {
         if self.size(limits)? == 0 {
             self.run("PRAGMA user_version = 0", limits)?;
         }
+        // A dump may have chosen WAL mode, and SQLite ignores a failed checkpoint when it closes.
+        self.run("PRAGMA wal_checkpoint(TRUNCATE)", limits)?;
         self.shape(limits)
     }
 
