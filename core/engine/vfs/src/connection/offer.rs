@@ -48,8 +48,7 @@ impl Connection {
     /// Releases the write lock if it came from an offer. Returns false if the node must do that.
     pub(super) fn return_offer(&mut self) -> bool {
         let taken = [OfferState::Confirmed, OfferState::Early];
-        self.process.is_current()
-            && taken.into_iter().any(|state| self.change_offer(state, OfferState::Open))
+        taken.into_iter().any(|state| self.change_offer(state, OfferState::Open))
     }
 
     /// Confirms a transaction that has changed nothing and releases its lock, if the read lease
@@ -75,12 +74,15 @@ impl Connection {
         self.offer_slot().is_some_and(|slot| slot.change_offer(from, to))
     }
 
-    /// An offer ends with its link, and the node's next owner uses the same numbers again.
+    /// An offer ends with its link, and the node's next owner uses the same numbers again. A forked
+    /// child would take the lock in the name of its parent.
     fn offer_slot(&self) -> Option<LockSlot<'_>> {
         let number = self.offer.as_ref()?.grant.early;
         let memory = &self.files.as_ref()?.memory;
-        let is_usable =
-            memory.is_writable() && self.has_current_files() && self.client.is_connected();
+        let is_usable = self.process.is_current()
+            && memory.is_writable()
+            && self.has_current_files()
+            && self.client.is_connected();
         is_usable.then(|| memory.lock_slot(number))
     }
 }
