@@ -37,6 +37,10 @@ use crate::pending_writes::Found;
 use crate::routing::deadline::deadline;
 use crate::write_lock::{Granted, LockRequest, Outcome, Ticket, conflict};
 
+/// How long the answer to a commit waits for its write-through. The connection then asks for that
+/// separately, so that an interruption cannot hide the commit's success.
+const WRITE_THROUGH_WAIT: Duration = Duration::from_millis(100);
+
 #[derive(Default)]
 pub(super) struct LinkServer {
     /// Names the database and keeps its files open, once the connection has opened one.
@@ -130,8 +134,9 @@ impl LinkServer {
             return Ok(Reply { index, ..Reply::default() });
         }
         let is_written_through = writes_through && {
-            let written = node.stop.run_until_cancelled(self.write_through(node));
-            matches!(Box::pin(written).await, Some(Ok(())))
+            let written =
+                env::timeout_at(env::now() + WRITE_THROUGH_WAIT, self.write_through(node));
+            matches!(Box::pin(written).await, Ok(Ok(())))
         };
         let offer = self.offer(node, version, fence).unwrap_or_default();
         Ok(Reply { index, is_written_through, ..offer })
