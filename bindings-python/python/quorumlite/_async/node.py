@@ -1,8 +1,8 @@
 """``AsyncNode``: the entry point of the asynchronous API."""
 
+import warnings
 from collections.abc import AsyncIterator, Callable
 from typing import Self
-import warnings
 
 from .. import _generated as core
 from .. import _quorumlite

@@ -35,6 +35,10 @@ impl Connection {
 
     /// Takes the write lock if it is still on offer.
     pub(super) fn take_offer(&mut self, is_early: bool) -> Option<Grant> {
+        // A forked child would take the lock in the name of its parent.
+        if !self.process.is_current() {
+            return None;
+        }
         let offer = self.offer.as_ref().filter(|offer| env::now() < offer.until)?;
         let state = if is_early { OfferState::Early } else { OfferState::Confirmed };
         self.change_offer(OfferState::Open, state).then(|| offer.grant.clone())
@@ -48,7 +52,8 @@ impl Connection {
     /// Releases the write lock if it came from an offer. Returns false if the node must do that.
     pub(super) fn return_offer(&mut self) -> bool {
         let taken = [OfferState::Confirmed, OfferState::Early];
-        taken.into_iter().any(|state| self.change_offer(state, OfferState::Open))
+        self.process.is_current()
+            && taken.into_iter().any(|state| self.change_offer(state, OfferState::Open))
     }
 
     /// Confirms a transaction that has changed nothing and releases its lock, if the read lease
@@ -74,15 +79,12 @@ impl Connection {
         self.offer_slot().is_some_and(|slot| slot.change_offer(from, to))
     }
 
-    /// An offer ends with its link, and the node's next owner uses the same numbers again. A forked
-    /// child would take the lock in the name of its parent.
+    /// An offer ends with its link, and the node's next owner uses the same numbers again.
     fn offer_slot(&self) -> Option<LockSlot<'_>> {
         let number = self.offer.as_ref()?.grant.early;
         let memory = &self.files.as_ref()?.memory;
-        let is_usable = self.process.is_current()
-            && memory.is_writable()
-            && self.has_current_files()
-            && self.client.is_connected();
+        let is_usable =
+            memory.is_writable() && self.has_current_files() && self.client.is_connected();
         is_usable.then(|| memory.lock_slot(number))
     }
 }
