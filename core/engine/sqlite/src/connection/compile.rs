@@ -24,7 +24,9 @@ use crate::{memory, settings, stack};
 /// It does nothing but compare the schema with the one for which it was compiled.
 pub(super) const SCHEMA_PROBE: &str = "SELECT 1 FROM sqlite_schema WHERE 0";
 /// Longer SQL is not cached.
-const MAX_CACHED_BYTES: usize = 16 << 10;
+const MAX_CACHED_BYTES: usize = 1 << 20;
+/// Of the statements that are longer, such as an ORM's insert of many rows, only the last is cached.
+const USUAL_BYTES: usize = 16 << 10;
 
 /// A statement in the cache. Only calls with the same policy may use it, or with the same one
 /// [for queries](Policy::for_queries).
@@ -63,6 +65,9 @@ impl Connection {
             let is_query = prepared.verb == Verb::Read && prepared.access.is_read_only;
             let policy = if is_query { policy.for_queries() } else { policy };
             let prepared = Cell::new(Some(prepared));
+            if sql.len() > USUAL_BYTES {
+                self.statements.retain(|other, _| other.len() <= USUAL_BYTES);
+            }
             self.statements.insert(sql.to_owned(), Rc::new(Cached { prepared, policy }));
         }
         result
@@ -281,5 +286,22 @@ mod tests {
         assert_eq!(compilations(Scope::Query, Origin::Http, query), Some(1));
         assert_eq!(compilations(Scope::Write, Origin::Application, insert), Some(1));
         assert_eq!(compilations(Scope::Query, Origin::Application, insert), None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_long_statement_stays_compiled() {
+        let mut connection =
+            Connection::open_plain(":memory:".as_ref(), Default::default()).unwrap();
+        let texts = [0, USUAL_BYTES, 2 * USUAL_BYTES, MAX_CACHED_BYTES]
+            .map(|bytes| format!("SELECT '{}'", "x".repeat(bytes)));
+        for sql in &texts {
+            connection.run(sql, &Limits::none()).unwrap();
+        }
+        assert_eq!(texts.map(|sql| connection.cached(&sql).is_some()), [true, false, true, false]);
     }
 }
