@@ -74,10 +74,12 @@ fn refusal(table: &str) -> Error {
     Error::new(ErrorCode::ForbiddenStatement, message)
 }
 
-/// The foreign keys of other tables to the table `?1`, which need not exist.
+/// The foreign keys of other tables to the table `?1`, which need not exist. Each list of keys
+/// compiles a PRAGMA, so only definitions with that name count. A quote in it may be doubled there.
 const KEYS_TO_TABLE: &str = "SELECT child.name, key.\"from\", key.on_delete \
     FROM sqlite_schema AS child, pragma_foreign_key_list(child.name) AS key \
     WHERE child.type = 'table' AND child.name <> ?1 COLLATE NOCASE \
+    AND (instr(upper(child.sql), upper(?1)) OR ?1 GLOB '*[\"''`]*') \
     AND key.\"table\" = ?1 COLLATE NOCASE AND key.seq = 0";
 
 /// Whether another table has a foreign key to `table`.
@@ -103,4 +105,26 @@ pub(crate) fn dependent_children(sqlite: &Connection, table: &str) -> Result<Vec
         Ok(children)
     };
     find().map_err(convert)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_child_is_found_however_it_spells_its_parent() {
+        let spellings = [
+            ("parent", "PARENT"),
+            ("Pär ent", "[pär ENT]"),
+            ("a\"b", "\"a\"\"b\""),
+            ("a'b", "'a''b'"),
+            ("a`b", "`a``b`"),
+        ];
+        for (name, spelled) in spellings {
+            let sqlite = Connection::open_in_memory().unwrap();
+            sqlite.execute_batch(&format!("CREATE TABLE child(p REFERENCES {spelled})")).unwrap();
+            assert!(has_children(&sqlite, name).unwrap(), "{name}");
+            assert!(!has_children(&sqlite, "p").unwrap(), "{name}");
+        }
+    }
 }
