@@ -287,11 +287,6 @@ mod tests {
         assert_eq!(compilations(Scope::Write, Origin::Application, insert), Some(1));
         assert_eq!(compilations(Scope::Query, Origin::Application, insert), None);
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 
     #[test]
     fn only_the_last_long_statement_stays_compiled() {
