@@ -16,12 +16,7 @@ pub struct Output {
 
 impl Output {
     fn new(to: impl Write + 'static, escapes_controls: bool) -> Output {
-        Output {
-            to: BufWriter::with_capacity(64 << 10, Box::new(to)),
-            name: None,
-            once: false,
-            escapes_controls,
-        }
+        Output { to: BufWriter::new(Box::new(to)), name: None, once: false, escapes_controls }
     }
 
     /// Standard output.
