@@ -69,6 +69,8 @@ def owner(tmp_path: Path) -> Iterator[int]:
 
 @contextmanager
 def suspended(pid: int) -> Iterator[None]:
+    # For 0.1 s after its commit, a connection can take the write lock without the owner.
+    time.sleep(0.2)
     os.kill(pid, signal.SIGSTOP)
     os.waitpid(pid, os.WUNTRACED)
     try:
