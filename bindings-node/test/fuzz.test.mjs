@@ -207,13 +207,22 @@ test("random arguments never crash the native addon", async (t) => {
     Object.getOwnPropertyNames(Object.getPrototypeOf(object))
       .filter((name) => !["constructor", "close"].includes(name))
       .map((name) => [object, name]);
-  const methods = [node, statements].flatMap(methodsOf);
-  const names = methods.map(([, name]) => name);
-  assert.ok(names.includes("execute") && names.includes("query"));
+  const methods = methodsOf(node);
+  const single = native.singleCalls();
+  assert.ok("execute" in single && "query" in single);
+  const singleCalls = Object.values(single);
+  const sqlCalls = [...singleCalls, native.queryStream, native.executeBatch, native.executeMany];
   // These take the node as their first argument.
   const verbs = ["contentHash", "flush", "members", "promote", "resetClock", "waitForLeader"];
   const some = () => Array.from({ length: below(7) }, () => any());
   for (let i = 0; i < ROUNDS; i++) {
+    try {
+      if (i % 2) await pick(sqlCalls)(random() < 0.9 ? statements : any(), ...some());
+      else
+        await pick(singleCalls)(statements, undefined, undefined, "SELECT ?", undefined, ...some());
+    } catch (e) {
+      assert.ok(e instanceof Error, String(e));
+    }
     try {
       const [object, name] = pick(methods);
       // Add a deadline if the call accepts one.
@@ -226,6 +235,7 @@ test("random arguments never crash the native addon", async (t) => {
       assert.ok(e instanceof Error, String(e));
     }
   }
-  assert.deepEqual(await statements.query("SELECT 1 AS a", null, []), ["a\0\0", undefined, 1]);
+  const rows = await single.query(statements, undefined, undefined, "SELECT 1 AS a", undefined);
+  assert.deepEqual(rows, ["a\0\0", undefined, 1]);
   await node.close();
 });
