@@ -6,6 +6,7 @@ QUORUMLITE_FAULTS=500 sets the number of kills in each test, and half the number
 import contextlib
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -151,6 +152,30 @@ def test_the_owner_is_killed_at_each_step_of_apply(sharing: list[Site], side: st
         check(sharing)
 
 
+def restart(site: Site) -> bool:
+    """Start the site, choose the cluster's data if it asks, and return whether it has asked."""
+    logged = len(site.errors())
+    site.spawn()
+    eventually(lambda: re.search("waits until you choose|active: ", site.errors()[logged:]))
+    has_asked = "waits until you choose" in site.errors()[logged:]
+    if has_asked:
+        site.tool("reject", site.node)
+    site.wait()
+    return has_asked
+
+
+def test_a_damaged_file_without_its_checksums_may_be_the_users(three: list[Site]) -> None:
+    a, b, _ = start(three)
+    a.sql("CREATE TABLE t AS SELECT 'stored' AS a")
+    b.until_plain("SELECT a FROM t", [["stored"]])
+    b.stop()
+    flip_bit(b.data / "app.db", (b.data / "app.db").read_bytes().index(b"stored"))
+    for checksums in b.node.glob("databases/*.checksums"):
+        flip_bit(checksums, 0)
+    assert restart(b)
+    assert b.sql("SELECT a FROM t") == [["stored"]]
+
+
 def test_flipped_bits_are_repaired(three: list[Site]) -> None:
     a, b, _ = start(three)
     names = [f"{n}.db" for n in range(10)]
@@ -158,6 +183,7 @@ def test_flipped_bits_are_repaired(three: list[Site]) -> None:
     content = "PRAGMA integrity_check; SELECT id, hex(bytes) FROM t ORDER BY id"
     for name in names:
         a.sql(SCHEMA, name)
+    has_damaged_checksums = False
     for _ in range(2 * FAULTS // len(names)):
         # An open connection keeps the commits in the WAL.
         b.run(f"kept = [connect(name) for name in {names[::2]}]")
@@ -173,9 +199,10 @@ def test_flipped_bits_are_repaired(three: list[Site]) -> None:
             files = [b.data / name, b.data / f"{name}-wal", *b.node.glob("databases/*.checksums")]
             files = [file for file in files if file.exists() and file.stat().st_size]
             file = random.choice(files[:2] if random.random() < 0.8 else files)
+            has_damaged_checksums |= file.suffix == ".checksums"
             with contextlib.suppress(ValueError, FileNotFoundError):
                 flip_bit(file, random.randrange(file.stat().st_size), random.randrange(8))
-        if is_down:
-            b.start()
+        if is_down and restart(b):
+            assert has_damaged_checksums
         for name in names:
             assert b.sql(content, name) == a.sql(content, name)
