@@ -109,6 +109,8 @@ async fn bind(store: &Store) -> GuestListener {
 }
 
 impl Channel for Guest {
+    const TAKES_OFFERS: bool = false;
+
     async fn receive(&mut self) -> Option<Request> {
         if self.is_ended {
             return None;

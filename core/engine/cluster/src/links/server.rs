@@ -52,6 +52,7 @@ pub(super) struct LinkServer {
     /// timeout.
     lock_deadline: Option<Instant>,
     pub(super) lock: Option<Ticket>,
+    pub(super) takes_offers: bool,
     offer: Option<Offer>,
     /// The outcome of the last pending commit that came with the lock.
     predecessor: Option<Outcome>,
@@ -144,7 +145,7 @@ impl LinkServer {
 
     /// Offers the lock for the next transaction, after one with `fence` has ended at `version`.
     fn offer(&mut self, node: &Links, version: u64, fence: Option<Fence>) -> Option<Reply> {
-        if self.lock.is_some() || !node.grants_locks_at_once() {
+        if !self.takes_offers || self.lock.is_some() || !node.grants_locks_at_once() {
             return None;
         }
         let consensus = &node.replica.consensus;

@@ -24,6 +24,9 @@ const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The node's end of a connection from another process. The simulation has one without a socket.
 pub trait Channel: Send + 'static {
+    /// Whether its connection can write to the shared memory, where it would take an offer.
+    const TAKES_OFFERS: bool = true;
+
     /// Returns `None` once the connection has ended.
     fn receive(&mut self) -> impl Future<Output = Option<Request>> + Send;
 
@@ -55,14 +58,15 @@ pub(super) fn listen(node: &Arc<Links>) {
 
 /// Serves a link until its connection ends or the node closes. `stopped` returns the ID of the
 /// other process while that is stopped.
-pub(crate) fn serve(
+pub(crate) fn serve<C: Channel>(
     links: &Arc<Links>,
-    mut channel: impl Channel,
+    mut channel: C,
     stopped: impl Fn() -> Option<u32> + Send + Sync + 'static,
 ) {
     let node = links.clone();
     let run = async move {
         let mut server = LinkServer::default();
+        server.takes_offers = C::TAKES_OFFERS;
         let mut reply = None;
         let mut open_write = None;
         let mut open_offer = None;
